@@ -48,6 +48,7 @@ mod search_limits;
 mod search_streams;
 mod slow_commands;
 mod slow_primaries;
+mod slow_reads;
 mod standby;
 mod starts;
 mod stops;

@@ -25,6 +25,8 @@ pub mod hyperloglog;
 #[cfg(test)]
 mod libraries;
 pub mod list;
+#[cfg(test)]
+mod long_reads;
 mod numkeys;
 #[cfg(test)]
 mod opaque;

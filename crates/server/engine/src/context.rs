@@ -1,5 +1,6 @@
 //! The context passed to command handlers.
 
+pub mod long_read;
 mod reserve;
 mod strings;
 
@@ -66,14 +67,19 @@ impl Context<'_> {
     /// The lock is retained in transactions, scripts and replayed streams, whose later commands need it; for tracking
     /// clients, whose reads are recorded under it; and for writes that could not take it again.
     pub fn unlock_key(&mut self) -> bool {
-        let needs_lock = !self.may_block()
-            || self.session.is_replaying
-            || self.session.info.tracks(tracking::flag::ON)
-            || self.command.may_change && self.node.data().reservations().any();
+        let needs_lock =
+            self.needs_lock() || self.command.may_change && self.node.data().reservations().any();
         if !needs_lock {
             self.keys.release_one();
         }
         !needs_lock
+    }
+
+    /// Returns whether the kind of call requires its shards to stay locked, whatever the command is.
+    fn needs_lock(&self) -> bool {
+        !self.may_block()
+            || self.session.is_replaying
+            || self.session.info.tracks(tracking::flag::ON)
     }
 
     /// Locks `key` again after [`Context::unlock_key`]. Its value may have changed. If this returns false, the request

@@ -10,6 +10,7 @@
 mod changes;
 mod cold;
 mod collection;
+mod copies;
 mod extension;
 mod inline;
 #[cfg(debug_assertions)]
@@ -39,6 +40,7 @@ use keyspace::{Change, DbId, Entry, LockSet, Residence, Shard, StoredEntry};
 use rdb::DataTypes;
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fmt;
 use structures::{NewValue, ValueRef};
 use values::{Kind, Object, Opaque};
@@ -90,6 +92,7 @@ pub(crate) trait LockedShards {
     fn release_one(&mut self);
     fn try_lock(&mut self, index: u16) -> bool;
     fn replace(&mut self, shards: &[u16]);
+    fn replace_by_copies(&mut self, copies: BTreeMap<u16, Shard>);
 }
 
 impl LockedShards for LockSet<'_> {
@@ -112,6 +115,10 @@ impl LockedShards for LockSet<'_> {
 
     fn replace(&mut self, shards: &[u16]) {
         LockSet::replace(self, shards);
+    }
+
+    fn replace_by_copies(&mut self, copies: BTreeMap<u16, Shard>) {
+        LockSet::replace_by_copies(self, copies);
     }
 }
 

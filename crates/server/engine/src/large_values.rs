@@ -16,4 +16,6 @@ pub struct LargeValues {
     pub is_reply_taken: bool,
     /// The contents of the bulk string whose header ends the output. The line ending is still to be written.
     pub reply: Option<SharedBytes>,
+    /// The keys that a [long read](crate::context::long_read) has reserved.
+    pub(crate) reserved_keys: Vec<Box<[u8]>>,
 }

@@ -491,10 +491,10 @@ impl Node {
     }
 
     /// Prepares the calling thread to write a snapshot: pins it to the CPUs in `list`, or those of the event loops, and
-    /// requests long time slices.
+    /// requests the time slices of background work.
     pub fn place_saver(&self, list: &Text) {
         placement::place(&[list, &self.settings.server_cpulist]);
-        self.services().take_slices(Slices::Long);
+        self.services().take_slices(Slices::Background);
     }
 }
 

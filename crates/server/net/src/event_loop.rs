@@ -58,6 +58,8 @@ use waits::WaitLists;
 const CRON_MS: u64 = 100;
 /// Milliseconds between two attempts of a parked request while a slow command runs.
 const SLOW_RETRY_MS: u64 = 2;
+/// Milliseconds between two steps of expiration while no request arrives.
+const EXPIRY_PAUSE_MS: u64 = 1;
 
 impl EventLoop {
     /// Runs the event loop until it is stopped.
@@ -88,6 +90,7 @@ impl<'n> LoopState<'n> {
             seen_log_end: Offset(0),
             expirer: Expirer::new(home.index, loops),
             expiry_pending: false,
+            eviction_pending: false,
             home,
             listeners: Vec::new(),
             slots: Vec::new(),
@@ -134,6 +137,7 @@ struct LoopState<'n> {
     listeners: Vec<Arc<Listener>>,
     expirer: Expirer,
     expiry_pending: bool,
+    eviction_pending: bool,
     slots: Vec<Option<Box<Connection>>>,
     free: Vec<usize>,
     by_id: ahash::HashMap<u64, usize>,
@@ -220,7 +224,7 @@ impl LoopState<'_> {
             }
             self.write_all();
             self.limit_clients();
-            if self.now >= self.cron_at || self.expiry_pending {
+            if self.now >= self.cron_at || self.expiry_pending || self.eviction_pending {
                 let began_us = base::clock::monotonic_us();
                 self.cron();
                 if self.is_replaced {
@@ -290,7 +294,7 @@ impl LoopState<'_> {
 
     /// Returns how long to wait for events. Uses the time at which the last iteration ended.
     fn sleep_ms(&self) -> u64 {
-        if !self.ready.is_empty() || self.expiry_pending {
+        if !self.ready.is_empty() || self.eviction_pending {
             0
         } else if self.waits.any_parked() {
             if self.node.has_slow_command() {
@@ -299,6 +303,8 @@ impl LoopState<'_> {
             // Shards are locked for only microseconds, and the holder may need this CPU.
             std::thread::yield_now();
             0
+        } else if self.expiry_pending {
+            EXPIRY_PAUSE_MS
         } else {
             let mut until = self.waits.wake_at().map_or(CRON_MS, |at| at.since(self.ended).0 + 1);
             if let Some(at) = self.forwarder.as_ref().and_then(|forwarder| forwarder.wake_at()) {
@@ -348,11 +354,12 @@ impl LoopState<'_> {
     fn cron(&mut self) {
         if !self.worker.try_enter() {
             self.expiry_pending = false;
+            self.eviction_pending = false;
             self.cron_at = self.now + Millis(SLOW_RETRY_MS);
             return;
         }
         self.expiry_pending = self.expirer.step(&mut self.worker);
-        self.expiry_pending |= self.worker.evict_step();
+        self.eviction_pending = self.worker.evict_step();
         self.worker.leave();
         if self.now < self.cron_at {
             return;

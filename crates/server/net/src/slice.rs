@@ -1,4 +1,4 @@
-//! Scheduler time slices. Threads that clients wait for request short slices, and snapshot threads request long ones.
+//! Scheduler time slices. Threads that clients wait for request the shortest slices, and background threads slightly longer ones.
 //!
 //! Linux 6.12 and later (EEVDF) run the thread whose slice ends first, and let only a thread with a shorter slice
 //! preempt it. An event loop does little work at a time. With the default slice of a few milliseconds, it would wait
@@ -10,23 +10,19 @@ use std::sync::OnceLock;
 
 /// The shortest slice that the kernel grants, in nanoseconds.
 const SHORT_NS: u64 = 100_000;
-/// The longest slice that the kernel grants, in nanoseconds.
-const LONG_NS: u64 = 100_000_000;
+/// The slice of a background thread, which forfeits the rest of it whenever it yields.
+const BACKGROUND_NS: u64 = 300_000;
 
 /// Whether the seccomp filter allows `sched_setattr`. A filter cannot be relaxed during the life of a process.
 static IS_ALLOWED: OnceLock<bool> = OnceLock::new();
 
-/// Requests the given slices for the calling thread. Threads that it starts get default slices and a nice value of at
-/// least 0. Has no effect on older kernels, or in containers that forbid the call.
+/// Requests the given slices for the calling thread. The threads that a background thread starts inherit them. Those
+/// of the others get default slices and a nice value of at least 0. Has no effect on older kernels, or in containers that forbid the call.
 pub fn take_slices(slices: Slices) {
     if !IS_ALLOWED.get_or_init(|| crate::filter::allows(libc::SYS_sched_setattr)) {
         return;
     }
-    let nanoseconds = match slices {
-        Slices::Short => SHORT_NS,
-        Slices::Long => LONG_NS,
-    };
-    if let Err(error) = set_slice(nanoseconds) {
+    if let Err(error) = set_slice(slices) {
         tracing::debug!("Cannot set the scheduler time slice: {error}");
     }
 }
@@ -54,10 +50,15 @@ fn attributes() -> io::Result<libc::sched_attr> {
 }
 
 #[allow(unsafe_code, reason = "a system call that rustix does not offer")]
-fn set_slice(nanoseconds: u64) -> io::Result<()> {
+fn set_slice(slices: Slices) -> io::Result<()> {
     let mut attributes = attributes()?;
-    attributes.sched_runtime = nanoseconds;
-    attributes.sched_flags = u64::try_from(libc::SCHED_FLAG_RESET_ON_FORK).unwrap_or(0);
+    match slices {
+        Slices::Short => {
+            attributes.sched_runtime = SHORT_NS;
+            attributes.sched_flags = u64::try_from(libc::SCHED_FLAG_RESET_ON_FORK).unwrap_or(0);
+        }
+        Slices::Background => attributes.sched_runtime = BACKGROUND_NS,
+    }
     let pointer = &raw const attributes;
     // SAFETY: the kernel reads the number of bytes given in the `size` field, which is the size of the structure.
     let set = unsafe { libc::syscall(libc::SYS_sched_setattr, THIS_THREAD, pointer, NO_FLAGS) };
@@ -79,9 +80,10 @@ mod tests {
 
     #[test]
     fn thread_gets_the_requested_slice_and_keeps_its_share() {
-        for requested in [SHORT_NS, LONG_NS] {
+        for (slices, requested) in [(Slices::Background, BACKGROUND_NS), (Slices::Short, SHORT_NS)]
+        {
             let before = attributes().expect("every kernel supports sched_getattr");
-            if let Err(error) = set_slice(requested) {
+            if let Err(error) = set_slice(slices) {
                 assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "{error}");
                 return;
             }
@@ -96,7 +98,7 @@ mod tests {
                     attributes().expect("the call succeeded earlier").sched_runtime
                 });
                 let of_started = started.join().expect("ended");
-                assert!(of_started != SHORT_NS && of_started != LONG_NS, "{of_started}");
+                assert_eq!(of_started == requested, slices == Slices::Background, "{of_started}");
             }
         }
     }

@@ -25,6 +25,7 @@ pub use save::{
 use base::thread::OnPanic;
 use base::{Millis, Offset, RunId};
 use engine::memory::usage::used_memory;
+use engine::process::placement::Yielder;
 use engine::{AuxData, Node};
 use keyspace::{DbId, Exclusive, Keyspace, Record, SnapshotScan, Step};
 use pace::Pace;
@@ -251,11 +252,13 @@ impl SnapshotPoint {
         let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
         let mut delay = self.delay.map(|setting| Delay::new(setting(node.settings())));
         let mut pace = Pace::default();
+        let mut yielder = Yielder::default();
         let complete = node.data().keyspace().run_scan(&self.scan, |step| {
             if failure.is_some() {
                 return false;
             }
             failure = sink.step(step).err();
+            yielder.yield_if_due();
             let before = std::mem::replace(&mut keys, self.records.keys());
             if let Some(delay) = &mut delay {
                 delay.wait(keys.saturating_sub(before), || !self.scan.is_aborted());

@@ -83,7 +83,7 @@ impl DebugSessions {
             let (sender, debug_sessions) = channel::<DebugSession>();
             let node = Arc::clone(node);
             start("debugger", move || {
-                node.services().take_slices(Slices::Long);
+                node.services().take_slices(Slices::Background);
                 let Some(mut worker) = Worker::new(&node) else {
                     return tracing::error!(
                         "Cannot start the script debugger: all worker slots are in use. \
@@ -118,7 +118,7 @@ impl DebugSessions {
         }
         let (node, copying) = (Arc::clone(node), Arc::clone(&self.copying));
         let started = start("debugger-copies", move || {
-            node.services().take_slices(Slices::Long);
+            node.services().take_slices(Slices::Background);
             let own = node.for_copies();
             if let Some(mut worker) = Worker::new(&own) {
                 debug_session.run(&mut worker, &node, true);

@@ -95,6 +95,15 @@ impl Keyspace {
         self.shards[usize::from(index)].0.try_lock()
     }
 
+    /// Locks shard `index` if it becomes free within `timeout`.
+    pub(crate) fn try_lock_for(
+        &self,
+        index: u16,
+        timeout: Duration,
+    ) -> Option<MutexGuard<'_, Shard>> {
+        self.shards[usize::from(index)].0.try_lock_for(timeout)
+    }
+
     /// Records that a thread failed to lock shard `index` after spinning and will retry.
     #[cold]
     pub fn mark_contended(&self, index: u16) {
@@ -144,7 +153,7 @@ impl Keyspace {
     }
 
     fn lock_soon(&self, index: u16) -> Option<MutexGuard<'_, Shard>> {
-        self.shards[usize::from(index)].0.try_lock_for(RECHECK_INTERVAL)
+        self.try_lock_for(index, RECHECK_INTERVAL)
     }
 
     /// Returns the number of keys that hold arrays, in all databases.

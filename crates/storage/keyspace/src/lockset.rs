@@ -8,6 +8,8 @@ use crate::keyspace::Keyspace;
 use crate::shard::Shard;
 use crate::sync::{MutexGuard, TRIES_MAX, spin_loop};
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Shard locks, held until dropped.
 #[derive(Debug)]
@@ -20,6 +22,9 @@ pub struct LockSet<'a> {
     /// The position in `held` that was found last. A command looks up the same shard several times.
     recent: u16,
     all: bool,
+    /// The private shards that stand in for unlocked ones.
+    #[allow(clippy::box_collection, reason = "one word for every command")]
+    copies: Option<Box<BTreeMap<u16, Shard>>>,
 }
 
 impl<'a> LockSet<'a> {
@@ -54,7 +59,7 @@ impl<'a> LockSet<'a> {
     /// Creates an empty lock set, for commands without keys.
     #[inline]
     pub fn none(keyspace: &'a Keyspace) -> LockSet<'a> {
-        LockSet { keyspace, one: None, held: SmallVec::new(), recent: 0, all: false }
+        LockSet { keyspace, one: None, held: SmallVec::new(), recent: 0, all: false, copies: None }
     }
 
     /// Creates a lock set that locks any shard on demand. The caller must have exclusive access.
@@ -105,7 +110,7 @@ impl<'a> LockSet<'a> {
         }
         let at = match self.held.binary_search_by_key(&index, |(shard, _)| *shard) {
             Ok(at) => at,
-            Err(_) if !self.all => return None,
+            Err(_) if !self.all => return self.copies.as_mut()?.get_mut(&index),
             Err(at) => {
                 self.held.insert(at, (index, self.keyspace.lock(index)));
                 at
@@ -146,10 +151,25 @@ impl<'a> LockSet<'a> {
     pub fn replace(&mut self, shards: &[u16]) {
         self.one = None;
         self.held.clear();
-        if !self.all {
-            let keyspace = self.keyspace;
-            self.held.extend(shards.iter().map(|&shard| (shard, keyspace.lock(shard))));
+        let mut timeout = Duration::from_millis(1);
+        while !self.all && self.held.len() < shards.len() {
+            let shard = shards[self.held.len()];
+            if let Some(guard) = self.keyspace.try_lock_for(shard, timeout) {
+                self.held.push((shard, guard));
+            } else {
+                // The other shards must stay available while a slow command holds this one. The growing timeout ensures
+                // that a series of such commands cannot starve the caller.
+                self.held.clear();
+                drop(self.keyspace.lock(shard));
+                timeout = timeout.saturating_mul(2);
+            }
         }
+    }
+
+    /// Unlocks all shards. [`LockSet::shard`] then returns the private shards in `copies`, whose changes are discarded.
+    pub fn replace_by_copies(&mut self, copies: BTreeMap<u16, Shard>) {
+        self.replace(&[]);
+        self.copies = Some(Box::new(copies));
     }
 
     /// Unlocks the shard of a single-key command.

@@ -159,6 +159,21 @@ impl Shard {
         self.dbs.get(db)?.table.find(hash, key)
     }
 
+    /// Returns a copy of the entry of `key`, with a [shared](Object::shared_copy) value, if that is possible. This is no change.
+    pub fn share(&mut self, db: DbId, hash: u64, key: &[u8]) -> Option<Entry> {
+        let entry = self.dbs.get_mut(db)?.table.find_mut(hash, key)?;
+        StoredEntry::new(entry).resident()?;
+        // Event loops remove expired elements without a command, and must not have to copy the collection for that.
+        if next_field_expiry(entry).is_some() {
+            return None;
+        }
+        let ValueMut::Boxed(object) = entry.value_mut() else { return Some(entry.copied(key)) };
+        let value = NewValue::Boxed(object.shared_copy()?);
+        let mut copy = Entry::new(key, value, entry.expire_at());
+        copy.set_tag(entry.tag());
+        Some(copy)
+    }
+
     /// Returns the entry of `key` for modification.
     pub fn change(&mut self, db: DbId, hash: u64, key: &[u8]) -> Option<Change<'_>> {
         self.begin_change(db, hash, key, Audience::All)
@@ -301,6 +316,32 @@ impl Shard {
         self.dbs
             .get(db)
             .map_or(0, |db| db.table.scan(cursor, |entry| visit(StoredEntry::new(entry))))
+    }
+
+    /// Like [`Shard::scan`] for up to `buckets` calls, but no entry is visited twice, even if the table has shrunk since the
+    /// previous call.
+    pub fn scan_distinct(
+        &self,
+        db: DbId,
+        start: u64,
+        buckets: usize,
+        mut visit: impl FnMut(StoredEntry<'_>),
+    ) -> u64 {
+        let Some(database) = self.dbs.get(db) else { return 0 };
+        database.table.prefetch_scan(start, buckets);
+        // A scan visits the hashes in bit-reversed order, so only its first bucket can have merged with a visited one.
+        let mut cursor = self.scan(db, start, |entry| {
+            if start == 0 || KeyHash::of(entry.key()).reverse_bits() >= start.reverse_bits() {
+                visit(entry);
+            }
+        });
+        for _ in 1..buckets {
+            if cursor == 0 {
+                break;
+            }
+            cursor = self.scan(db, cursor, &mut visit);
+        }
+        cursor
     }
 
     /// Returns a random entry, with approximately uniform distribution.

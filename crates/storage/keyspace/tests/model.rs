@@ -59,6 +59,14 @@ mod keyspace {
             self.0[usize::from(index)].try_lock()
         }
 
+        pub(crate) fn try_lock_for(
+            &self,
+            index: u16,
+            timeout: std::time::Duration,
+        ) -> Option<MutexGuard<'_, Shard>> {
+            self.0[usize::from(index)].try_lock_for(timeout)
+        }
+
         pub(crate) fn mark_contended(&self, index: u16) {
             assert!(usize::from(index) < self.0.len());
         }

@@ -45,6 +45,27 @@ impl Object {
             }
     }
 
+    /// Returns a copy that shares the memory of a large collection, and so costs far less than reading it. While both exist,
+    /// a change copies the affected nodes of a list or stream, but an entire hash, set or sorted set.
+    ///
+    /// Returns `None` for the other types, and for a value that is being saved.
+    pub fn shared_copy(&mut self) -> Option<Object> {
+        let is_being_saved = self.fragmented().is_some_and(|value| !value.sinks().is_empty());
+        if is_being_saved {
+            return None;
+        }
+        match self {
+            Object::List(list) => Some(list.shared_copy().into_object()),
+            Object::Set(set) => Some(set.shared_copy().into_object()),
+            Object::Hash(hash) => Some(hash.shared_copy().into_object()),
+            Object::SortedSet(set) => Some(set.shared_copy().into_object()),
+            Object::Stream(stream) => Some(stream.shared_copy().into_object()),
+            // Copying a string is faster than any long read of it.
+            Object::Text(_) => Some(self.clone()),
+            Object::Array(_) | Object::Module(_) | Object::Extension(_) | Object::Stub(_) => None,
+        }
+    }
+
     /// Returns the total size in bytes: the object itself plus its heap usage. O(1).
     pub fn memory_bytes(&self) -> usize {
         size_of::<Object>() + self.heap_bytes()

@@ -1,4 +1,4 @@
-//! A copy-on-write value that a snapshot scan can reference while writes continue.
+//! A copy-on-write value that a snapshot scan or a long read can reference without a lock.
 //!
 //! List nodes and stream blocks are saved by reference: the scan takes a reference to each and writes it later without
 //! a lock. A writer that modifies such a value in the meantime copies it first. Outside of scans, the wrapper needs no
@@ -8,12 +8,12 @@ use std::mem;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// A value that is either owned exclusively or shared with snapshot scans.
+/// A value that is either owned exclusively or shared with such readers.
 #[derive(Debug)]
 pub enum Shared<T> {
     /// The value is owned exclusively.
     Owned(T),
-    /// A scan holds, or has held, a reference to the value.
+    /// A reader holds, or has held, a reference to the value.
     CopyOnWrite(Arc<T>),
 }
 
@@ -39,13 +39,16 @@ impl<T: Clone + Default> Shared<T> {
     /// Returns the value for modification, copying it first if it is shared. Otherwise O(1).
     #[inline]
     pub fn make_mut(&mut self) -> &mut T {
-        if let Shared::CopyOnWrite(shared) = self {
-            *self = Shared::Owned(Arc::unwrap_or_clone(mem::take(shared)));
-        }
         match self {
             Shared::Owned(own) => own,
-            Shared::CopyOnWrite(_) => unreachable!("the value was just made exclusive"),
+            Shared::CopyOnWrite(_) => self.unshare(),
         }
+    }
+
+    #[cold]
+    fn unshare(&mut self) -> &mut T {
+        *self = Shared::Owned(mem::take(self).into_owned());
+        self.make_mut()
     }
 
     /// Returns the value for modification, or `None` if it is shared. O(1).

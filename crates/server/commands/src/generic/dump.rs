@@ -6,17 +6,20 @@
 
 use crate::expire_time::{PX, PXAT, millis};
 use base::Millis;
+use engine::context::long_read::is_long_read;
 use engine::data::image::{self, BadValue, Limits, Repair};
 use engine::data::links::relink;
 use engine::debug_switches::DebugSwitch;
 use engine::effects::Event;
 use engine::keys::extension_value;
+use engine::keys::kind_of;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Entry;
 use persist::snapshot;
 use rdb::{Attributes, DataTypes, Encoder, RestoreError, SavedValue, payload};
 use smallvec::SmallVec;
 use spec::{Arg, Category, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
+use values::Kind;
 use values::Relink;
 
 /// DUMP.
@@ -102,7 +105,12 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             detached_payload(&mut encoder, entry, types)
         }
     };
-    let entry = cx.keys.find_entire_value(key);
+    let mut entry = cx.keys.find_entire_value(key);
+    let collection = entry.filter(|entry| kind_of(entry) != Kind::String);
+    if is_long_read(collection.and_then(image::length).unwrap_or(0)) {
+        cx.unlock_for_long_read(&[key]);
+        entry = cx.keys.peek(key);
+    }
     entry.map_or(Ok(()), |entry| cx.budget.reserve_if_large(image::payload_memory_bytes(entry)))?;
     match entry.map(serialize) {
         Some(bytes) => cx.reply.bulk(&bytes),

@@ -1,22 +1,31 @@
 //! KEYS pattern: returns all matching keys.
 //!
 //! The reply reflects a single point in time, but other clients are not blocked while a large keyspace is matched. The
-//! shards are scanned one at a time, and an observer records the keys that change in the meantime. All shards are then
-//! locked just long enough to look those keys up.
+//! names are copied a few buckets at a time and matched without a lock, and an observer records the keys that change in
+//! the meantime. All shards are then locked just long enough to take that record.
 
-use ahash::AHashSet;
+use ahash::AHashMap;
 use base::lock::{Mutex, Rank};
 use base::{Millis, glob};
 use engine::connections::fan_out::Coverage;
-use engine::{Args, Command, CommandResult, Context};
-use keyspace::{Db, DbId, KeyObserver, Keyspace, SHARD_COUNT, StoredEntry};
+use engine::process::placement::Yielder;
+use engine::{Args, Command, CommandError, CommandResult, Context};
+use keyspace::{Db, DbId, KeyObserver, SHARD_COUNT, StoredEntry};
 use spec::{Arg, Category, CommandSpec, EndpointRoute, Flag, Group, ReplyJoin, ReplyShape};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The number of keys up to which matching them with their shards locked is faster than registering an observer.
 const LOCKED_KEYS_MAX: usize = 2_048;
 /// The number of keys that are prefetched ahead of the scan, whose time is mostly that of cache misses.
 const PREFETCHED_KEYS: usize = 16;
+/// The number of buckets whose names are copied under one lock.
+const STEP_BUCKETS: usize = 32;
+/// The pause for the clients of a shard that takes many steps. They retry about this often, and never wait for the lock.
+const CONTENDED_PAUSE: Duration = Duration::from_millis(2);
+/// The number of steps between two such pauses.
+const STEPS_PER_PAUSE: usize = 64;
 
 /// KEYS.
 pub const KEYS: Command = Command {
@@ -68,18 +77,25 @@ impl Filter {
 /// Records the matching keys that change.
 struct ChangedKeys {
     filter: Filter,
-    keys: Mutex<AHashSet<Box<[u8]>>>,
+    /// Whether each key exists now. Unlike a hash table, a tree never delays a writer by growing all at once.
+    keys: Mutex<BTreeMap<Box<[u8]>, bool>>,
+}
+
+impl ChangedKeys {
+    fn record(&self, db: DbId, key: &[u8], exists: bool) {
+        if db == self.filter.db && self.filter.matches(key) {
+            self.keys.lock().insert(key.into(), exists);
+        }
+    }
 }
 
 impl KeyObserver for ChangedKeys {
     fn removed(&self, db: DbId, entry: StoredEntry<'_>) {
-        self.added(db, entry);
+        self.record(db, entry.key(), false);
     }
 
     fn added(&self, db: DbId, entry: StoredEntry<'_>) {
-        if db == self.filter.db && self.filter.matches(entry.key()) {
-            self.keys.lock().insert(entry.key().into());
-        }
+        self.record(db, entry.key(), entry.is_live(self.filter.now));
     }
 
     fn expiry_changed(&self, db: DbId, entry: StoredEntry<'_>) {
@@ -101,6 +117,11 @@ impl Names {
     fn push(&mut self, key: &[u8]) {
         self.bytes.extend_from_slice(key);
         self.ends.push(self.bytes.len());
+    }
+
+    fn clear(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
     }
 
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
@@ -146,37 +167,57 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>, coverage: &Coverage) -> Comma
 
 fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
     let keyspace = cx.node.data().keyspace();
-    let changes = Arc::new(ChangedKeys { filter, keys: Mutex::new(Rank::Leaf, AHashSet::new()) });
-    let (observer, filter) = (Arc::clone(&changes) as Arc<dyn KeyObserver>, &changes.filter);
+    let changes = Arc::new(ChangedKeys { filter, keys: Mutex::new(Rank::Leaf, BTreeMap::new()) });
+    let observer = Arc::clone(&changes) as Arc<dyn KeyObserver>;
     keyspace.add_observer(&observer);
-    let (mut scanned, mut recreated) = (Names::default(), Names::default());
-    keyspace.each_shard(|_, shard| {
-        // The names are copied into the reply, so there must be room for as much again.
-        if cx.budget.check().is_ok() {
-            filter.select(shard.db(filter.db)).for_each(|key| scanned.push(key));
-        }
-    });
+    let scanned = scan(cx, &changes.filter);
     let is_locked = cx.lock_shards(&(0..SHARD_COUNT).collect::<Vec<_>>());
     let changed = std::mem::take(&mut *changes.keys.lock());
-    for key in &changed {
-        let shard = cx.keys.shard_at(Keyspace::shard_of(key));
-        let entry = shard.and_then(|shard| shard.find(filter.db, Keyspace::hash(key), key));
-        if entry.is_some_and(|entry| entry.is_live(filter.now)) {
-            recreated.push(key);
-        }
-    }
     cx.unlock_shards();
     keyspace.remove_observer(&observer);
-    cx.budget.status()?;
+    let scanned = scanned?;
     if is_locked? {
+        let changed = AHashMap::from_iter(changed);
+        let unchanged = scanned.iter().filter(|key| !changed.contains_key(*key));
+        let existing = changed.iter().filter(|(_, exists)| **exists).map(|(key, _)| &**key);
         let (header, mut found) = (cx.reply.deferred(), 0);
-        for key in scanned.iter().filter(|key| !changed.contains(*key)).chain(recreated.iter()) {
+        for key in unchanged.chain(existing) {
             cx.reply.bulk(key);
             found += 1;
         }
         cx.reply.finish_array(header, found);
     }
     Ok(())
+}
+
+/// Returns each matching key that exists throughout the scan exactly once, and some of the others.
+fn scan(cx: &Context<'_>, filter: &Filter) -> Result<Names, CommandError> {
+    let keyspace = cx.node.data().keyspace();
+    let mut matching = Names::default();
+    let mut copied = Names::default();
+    let mut yielder = Yielder::default();
+    for index in 0..SHARD_COUNT {
+        let mut cursor = 0;
+        for step in 1.. {
+            // The names are copied into the reply, so there must be room for as much again.
+            cx.budget.check()?;
+            cursor = keyspace.lock(index).scan_distinct(filter.db, cursor, STEP_BUCKETS, |entry| {
+                if entry.is_live(filter.now) {
+                    copied.push(entry.key());
+                }
+            });
+            copied.iter().filter(|key| filter.matches(key)).for_each(|key| matching.push(key));
+            copied.clear();
+            yielder.yield_if_due();
+            if cursor == 0 {
+                break;
+            }
+            if step % STEPS_PER_PAUSE == 0 && keyspace.is_contended(index) {
+                std::thread::sleep(CONTENDED_PAUSE);
+            }
+        }
+    }
+    Ok(matching)
 }
 
 #[cfg(test)]

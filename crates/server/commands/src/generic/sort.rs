@@ -10,6 +10,8 @@ mod elements;
 
 use crate::hash::field_expiry::remove_expired;
 use elements::Elements;
+use engine::context::long_read::is_long_read;
+use engine::data::image;
 use engine::effects::Event;
 use engine::keys::{Text, kind_of, view};
 use engine::tiering::read_fields;
@@ -171,7 +173,11 @@ fn elements(
     options: &mut Options<'_>,
 ) -> Result<Elements, CommandError> {
     let mut found = Elements::default();
-    let Some(kind) = cx.keys.find(key).map(kind_of) else { return Ok(found) };
+    let Some(entry) = cx.keys.find(key) else { return Ok(found) };
+    let kind = kind_of(entry);
+    if kind != Kind::String && is_long_read(image::length(entry).unwrap_or(0)) {
+        cx.unlock_for_long_read(&[key]);
+    }
     let is_text = options.alpha || options.by.is_some();
     cx.reserve_copies([key], 300)?;
     match kind {

@@ -5,6 +5,7 @@ use super::field_expiry::remove_expired;
 use super::limits;
 use crate::count::count;
 use engine::changes::{Change, Element};
+use engine::context::long_read::is_long_read;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use smallvec::SmallVec;
@@ -368,8 +369,13 @@ fn hmget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hgetall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    let key = args.key()?;
     let now = cx.keys.fields_now();
-    let hash = cx.keys.read::<Hash>(args.key()?)?;
+    let mut hash = cx.keys.read::<Hash>(key)?;
+    if is_long_read(hash.map_or(0, HashRef::len)) {
+        cx.unlock_for_long_read(&[key]);
+        hash = cx.keys.peek_at::<Hash>(key)?;
+    }
     let (header, mut len, mut digits) = (cx.reply.deferred(), 0, itoa::Buffer::new());
     for (field, value) in hash.into_iter().flat_map(|hash| hash.iter(now)) {
         cx.reply.bulk(field.bytes(&mut digits));
@@ -381,8 +387,13 @@ fn hgetall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn list(cx: &mut Context<'_>, args: &mut Args<'_>, values: bool) -> CommandResult {
+    let key = args.key()?;
     let now = cx.keys.fields_now();
-    let hash = cx.keys.read::<Hash>(args.key()?)?;
+    let mut hash = cx.keys.read::<Hash>(key)?;
+    if is_long_read(hash.map_or(0, HashRef::len)) {
+        cx.unlock_for_long_read(&[key]);
+        hash = cx.keys.peek_at::<Hash>(key)?;
+    }
     let (header, mut len, mut digits) = (cx.reply.deferred(), 0, itoa::Buffer::new());
     for (field, value) in hash.into_iter().flat_map(|hash| hash.iter(now)) {
         cx.reply.bulk(if values { value } else { field }.bytes(&mut digits));

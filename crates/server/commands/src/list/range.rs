@@ -2,6 +2,7 @@
 
 use super::{limits, span};
 use engine::changes::{Change, ListEdit};
+use engine::context::long_read::is_long_read;
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -42,8 +43,12 @@ pub const LTRIM: Command = Command {
 
 fn lrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (key, start, stop) = (args.key()?, args.integer()?, args.integer()?);
-    let list = cx.keys.read::<List>(key)?;
+    let mut list = cx.keys.read::<List>(key)?;
     let range = span(start, stop, list.map_or(0, ListRef::len));
+    if is_long_read(range.len()) {
+        cx.unlock_for_long_read(&[key]);
+        list = cx.keys.peek_at::<List>(key)?;
+    }
     cx.reply.array(range.len());
     if let Some(list) = list.filter(|_| !range.is_empty()) {
         let (mut digits, mut left) = (itoa::Buffer::new(), range.len());

@@ -3,6 +3,7 @@
 use super::limits;
 use crate::count::count;
 use crate::numkeys::{counted_keys, limit};
+use engine::context::long_read::is_long_read;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Forwarding, Group, KeyFlag, KeySpec, ReplyShape};
@@ -207,6 +208,9 @@ fn inter(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> 
     if len == 0 {
         return Ok(Members::of(None));
     }
+    if is_long_read(len) {
+        cx.unlock_for_long_read(keys);
+    }
     cx.reserve_copies([smallest], COPY_PERCENT)?;
     let mut common = Members::of(cx.keys.peek_at::<Set>(smallest)?);
     for &(_, key) in others {
@@ -225,10 +229,14 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
     let mut all = Set::default();
     let mut digits = itoa::Buffer::new();
     let (limits, mut seen) = (limits(cx), HashSet::new());
+    let mut steps = 0;
     for &key in keys {
-        if cx.keys.read::<Set>(key)?.is_none() || !seen.insert(key) {
-            continue;
-        }
+        steps += cx.keys.read::<Set>(key)?.map_or(0, SetRef::len);
+    }
+    if is_long_read(steps) {
+        cx.unlock_for_long_read(keys);
+    }
+    for &key in keys.iter().filter(|&&key| seen.insert(key)) {
         cx.reserve_copies([key], 100)?;
         let set = cx.keys.peek_at::<Set>(key)?;
         for member in set.into_iter().flat_map(SetRef::iter) {
@@ -241,7 +249,10 @@ fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
 fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     let Some((&first, others)) = keys.split_first() else { return Ok(Members::of(None)) };
     cx.reserve_copies([first], COPY_PERCENT)?;
-    let (mut left, mut seen) = (Members::of(cx.keys.read::<Set>(first)?), HashSet::new());
+    if is_long_read(cx.keys.read::<Set>(first)?.map_or(0, SetRef::len)) {
+        cx.unlock_for_long_read(keys);
+    }
+    let (mut left, mut seen) = (Members::of(cx.keys.peek_at::<Set>(first)?), HashSet::new());
     for &key in others {
         if let Some(set) = cx.keys.read::<Set>(key)?.filter(|_| seen.insert(key)) {
             left.retain(set, false);

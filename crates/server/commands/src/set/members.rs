@@ -3,6 +3,7 @@
 use super::limits;
 use crate::count::count;
 use engine::changes::{Change, Element};
+use engine::context::long_read::is_long_read;
 use engine::effects::Event;
 use engine::{Args, Command, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -208,8 +209,14 @@ fn smismember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn smembers(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let set = cx.keys.read::<Set>(args.key()?)?;
-    cx.reply.set(set.map_or(0, values::SetRef::len));
+    let key = args.key()?;
+    let mut set = cx.keys.read::<Set>(key)?;
+    let len = set.map_or(0, values::SetRef::len);
+    if is_long_read(len) {
+        cx.unlock_for_long_read(&[key]);
+        set = cx.keys.peek_at::<Set>(key)?;
+    }
+    cx.reply.set(len);
     let mut digits = itoa::Buffer::new();
     for member in set.into_iter().flat_map(values::SetRef::iter) {
         cx.reply.bulk(member.bytes(&mut digits));

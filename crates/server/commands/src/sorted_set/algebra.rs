@@ -6,6 +6,7 @@
 
 use crate::count::count;
 use crate::elements::write_all;
+use engine::context::long_read::is_long_read;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Forwarding, Group, KeyFlag, KeySpec, ReplyShape};
@@ -324,6 +325,7 @@ impl<'a> Query<'a> {
         let Some((&(first, weight, size), others)) = self.sources.split_first() else {
             return Ok(Vec::new());
         };
+        self.unlock_if_long(cx, size);
         // The list of members, and the result that is built from it.
         cx.reserve_copies([first], 200)?;
         let mut members = Scores::with_capacity(size);
@@ -346,7 +348,16 @@ impl<'a> Query<'a> {
         Ok(members)
     }
 
+    /// Unlocks the keys if the command only reads them, and visits many members.
+    fn unlock_if_long(&self, cx: &mut Context<'_>, members: usize) {
+        if is_long_read(members) {
+            let keys: Vec<_> = self.sources.iter().map(|&(key, ..)| key).collect();
+            cx.unlock_for_long_read(&keys);
+        }
+    }
+
     fn union(&self, cx: &mut Context<'_>) -> Result<SortedIndex, CommandError> {
+        self.unlock_if_long(cx, self.sources.iter().map(|(_, _, size)| size).sum());
         // At least half of this capacity is used, however the sets overlap.
         let capacity = self.sources.iter().rev().take(2).map(|(_, _, size)| size).sum();
         cx.reserve_copies(self.sources.iter().map(|&(key, ..)| key), 150)?;

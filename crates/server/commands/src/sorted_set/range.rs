@@ -3,6 +3,7 @@
 use super::bounds::{MemberRange, RangeBy, limited};
 use crate::count::count;
 use crate::elements::write_all;
+use engine::context::long_read::is_long_read;
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
@@ -254,11 +255,17 @@ fn range(
 ) -> CommandResult {
     let key = args.key()?;
     let query = Query::parse(args, by.map(|by| (by, reversed)), false)?;
-    let Some(set) = cx.keys.read::<SortedSet>(key)? else {
+    let mut set = cx.keys.read::<SortedSet>(key)?;
+    let ranks = set.map_or(0..0, |set| query.ranks(set));
+    if is_long_read(ranks.len()) {
+        cx.unlock_for_long_read(&[key]);
+        set = cx.keys.peek_at::<SortedSet>(key)?;
+    }
+    let Some(set) = set else {
         cx.reply.array(0);
         return Ok(());
     };
-    let found = set.iter(query.ranks(set));
+    let found = set.iter(ranks);
     if query.reversed {
         write_all(&mut cx.reply, found.rev(), query.with_scores);
     } else {

@@ -2,6 +2,7 @@
 
 use super::ids;
 use super::reply::write_entries;
+use engine::context::long_read::is_long_read;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::stream::{Stream, StreamId};
@@ -86,7 +87,18 @@ fn write_reply(
     backwards: bool,
 ) -> CommandResult {
     let count = count(args)?;
-    let Some(stream) = cx.keys.read::<Stream>(key)? else {
+    let mut stream = cx.keys.read::<Stream>(key)?;
+    // Only reading a range reveals its length.
+    let is_long = |stream: &Stream| {
+        is_long_read(count.min(usize::try_from(stream.len()).unwrap_or(usize::MAX)))
+            && start <= end
+            && stream.range(start, end).enumerate().any(|(at, _)| is_long_read(at))
+    };
+    if stream.is_some_and(is_long) {
+        cx.unlock_for_long_read(&[key]);
+        stream = cx.keys.peek_at::<Stream>(key)?;
+    }
+    let Some(stream) = stream else {
         cx.reply.array(0);
         return Ok(());
     };

@@ -1,6 +1,7 @@
 //! `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]`: the longest common subsequence.
 
 use crate::count::count;
+use engine::context::long_read::is_long_read;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Forwarding, Group, KeyFlag, KeySpec, ReplyShape};
 use values::string::{Common, common_idx, common_len, common_text};
@@ -76,12 +77,16 @@ fn text_at(cx: &mut Context<'_>, key: &[u8]) -> Result<Vec<u8>, CommandError> {
 }
 
 fn lcs(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (one, other) = (args.key()?, args.key()?);
+    let keys = [args.key()?, args.key()?];
     // As in Redis, a miss of the second key is published even if the first has the wrong type.
-    let one = text_at(cx, one);
-    let other = text_at(cx, other)?;
+    let one = text_at(cx, keys[0]);
+    let other = text_at(cx, keys[1])?;
     let one = one?;
     let options = Options::parse(args)?;
+    // Comparing two bytes is far quicker than visiting an element.
+    if is_long_read(one.len().saturating_mul(other.len()) / 100) {
+        cx.unlock_for_long_read(&keys);
+    }
     let bytes_max = usize::try_from(cx.node.settings().proto_max_bulk_len.get()).unwrap_or(0);
     if options.idx {
         let least = usize::try_from(options.minmatchlen).unwrap_or(0);

@@ -16,8 +16,9 @@ use base::Millis;
 use keyspace::{DbId, ExpiredItem, SHARD_COUNT, Shard};
 use std::ops::Range;
 
-/// The duration of one step, in microseconds.
-const STEP_US: u64 = 1_000;
+/// The limits for the duration of one step, in microseconds.
+const STEP_US_MIN: u64 = 100;
+const STEP_US_MAX: u64 = 1_000;
 /// How long passes are skipped if the data does not change and nothing expires within that time.
 const QUIET_SPAN: Millis = Millis(1_000);
 
@@ -70,6 +71,8 @@ pub struct Expirer {
     db: Option<DbId>,
     /// The node's number of changes, and the Unix times between which no pass is needed while that number stays.
     quiet: Option<(u64, Range<Millis>)>,
+    /// The monotonic time at which the last step ended, if it left work.
+    paused_at_us: Option<u64>,
 }
 
 impl Expirer {
@@ -77,11 +80,32 @@ impl Expirer {
     pub fn new(index: usize, loops: usize) -> Expirer {
         let clamp = |n: usize| u16::try_from(n).unwrap_or(1).clamp(1, SHARD_COUNT);
         let first = u16::try_from(index).unwrap_or(0) % clamp(loops);
-        Expirer { first, stride: clamp(loops), shard: first, db: None, quiet: None }
+        Expirer {
+            first,
+            stride: clamp(loops),
+            shard: first,
+            db: None,
+            quiet: None,
+            paused_at_us: None,
+        }
     }
 
     /// Runs for at most about 1 ms, inside a request batch of `worker`. Returns true if more work is ready.
+    ///
+    /// A step takes as long as the pause before it. Frequent requests therefore wait only for short steps. The event loop also
+    /// stays below its share of a busy CPU, beyond which the scheduler would suspend it for milliseconds.
     pub fn step(&mut self, worker: &mut Worker<'_>) -> bool {
+        let now_us = base::clock::monotonic_us();
+        let pause_us = self.paused_at_us.map_or(STEP_US_MIN, |at_us| now_us.saturating_sub(at_us));
+        if pause_us < STEP_US_MIN {
+            return true;
+        }
+        let has_more = self.run(worker, pause_us.min(STEP_US_MAX));
+        self.paused_at_us = has_more.then(base::clock::monotonic_us);
+        has_more
+    }
+
+    fn run(&mut self, worker: &mut Worker<'_>, step_us: u64) -> bool {
         let node = worker.node();
         let is_active = !node.debug().is_on(DebugSwitch::PauseExpiry);
         if !node.removes_keys() || !is_active {
@@ -126,7 +150,7 @@ impl Expirer {
             }
             // Expiring the fields of a cold hash loads it.
             is_paused = node.memory().cold_store().is_some_and(ColdStore::is_behind);
-            if is_paused || base::clock::monotonic_us().saturating_sub(began) > STEP_US {
+            if is_paused || base::clock::monotonic_us().saturating_sub(began) > step_us {
                 break;
             }
         }
@@ -234,7 +258,7 @@ mod tests {
             pieces += 1;
             assert!(pieces <= KEYS, "the pass has no end");
             let guard = node.data().keyspace().lock(shard);
-            assert!(expirer.step(&mut worker));
+            assert!(expirer.run(&mut worker, STEP_US_MIN));
             drop(guard);
             assert_eq!(expirer.shard, shard);
             assert!(node.data().keyspace().is_contended(shard));

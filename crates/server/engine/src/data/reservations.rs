@@ -1,5 +1,5 @@
 //! Reservations: keys and shards that commands must avoid even though they are not locked. These are keys being
-//! migrated to another server, and shards that a long-running script has accessed or declared. The same word also
+//! migrated to another server or shared with a long read, and shards that a long-running script has accessed or declared. The same word also
 //! records whether slots are open or values may be on disk, so one load shows that a command needs no further checks under its locks.
 //!
 //! Invariants:
@@ -26,7 +26,7 @@ const WORDS: usize = SHARD_COUNT as usize / u64::BITS as usize;
 /// The holder of a reservation that blocks a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReservedBy {
-    /// A key is being migrated to another server.
+    /// A key is being migrated to another server, or a long read shares its value.
     Move,
     /// A script has reserved a shard.
     Script,
@@ -35,9 +35,9 @@ pub(crate) enum ReservedBy {
 /// The reservations of a node.
 #[derive(Debug)]
 pub struct Reservations {
-    /// The number of migrating keys, combined with [`SCRIPT`], [`OPEN_SLOTS`] and [`COLD_VALUES`].
+    /// The number of reserved keys, combined with [`SCRIPT`], [`OPEN_SLOTS`] and [`COLD_VALUES`].
     count: AtomicUsize,
-    moving: Mutex<HashSet<Box<[u8]>>>,
+    keys: Mutex<HashSet<Box<[u8]>>>,
     shards: [AtomicU64; WORDS],
     /// A command was delayed by a reservation.
     holds_back: AtomicBool,
@@ -47,7 +47,7 @@ impl Default for Reservations {
     fn default() -> Reservations {
         Reservations {
             count: AtomicUsize::new(0),
-            moving: Mutex::new(Rank::Leaf, HashSet::new()),
+            keys: Mutex::new(Rank::Leaf, HashSet::new()),
             shards: [const { AtomicU64::new(0) }; WORDS],
             holds_back: AtomicBool::new(false),
         }
@@ -77,8 +77,8 @@ impl Reservations {
         self.count.fetch_or(COLD_VALUES, Ordering::AcqRel);
     }
 
-    /// Returns whether any key is being migrated.
-    pub fn any_moves(&self) -> bool {
+    /// Returns whether any key is reserved.
+    pub fn any_keys(&self) -> bool {
         self.count.load(Ordering::Acquire) & !(SCRIPT | OPEN_SLOTS | COLD_VALUES) > 0
     }
 
@@ -97,31 +97,31 @@ impl Reservations {
         }
     }
 
-    /// Returns whether one of `keys` is being migrated, in any database.
-    pub(crate) fn moves_any<'a>(&self, mut keys: impl Iterator<Item = &'a [u8]>) -> bool {
-        if !self.any_moves() {
+    /// Returns whether one of `keys` is reserved, in any database.
+    pub(crate) fn holds_any_key<'a>(&self, mut keys: impl Iterator<Item = &'a [u8]>) -> bool {
+        if !self.any_keys() {
             return false;
         }
-        let moving = self.moving.lock();
-        keys.any(|key| moving.contains(key))
+        let reserved = self.keys.lock();
+        keys.any(|key| reserved.contains(key))
     }
 
-    /// Marks keys as migrating. The caller must hold their locks, and none may be marked already.
-    pub(crate) fn begin_move<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let mut moving = self.moving.lock();
-        let before = moving.len();
-        moving.extend(keys.map(Box::from));
-        self.count.fetch_add(moving.len() - before, Ordering::AcqRel);
+    /// Reserves keys. The caller must hold their locks, and none may be reserved already.
+    pub(crate) fn reserve_keys<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let mut reserved = self.keys.lock();
+        let before = reserved.len();
+        reserved.extend(keys.map(Box::from));
+        self.count.fetch_add(reserved.len() - before, Ordering::AcqRel);
     }
 
-    /// Clears the marks. The caller must hold the locks of the keys.
-    pub(crate) fn end_move<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let mut moving = self.moving.lock();
-        let before = moving.len();
+    /// Releases keys. A caller that has changed them must hold their locks.
+    pub(crate) fn release_keys<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let mut reserved = self.keys.lock();
+        let before = reserved.len();
         for key in keys {
-            moving.remove(key);
+            reserved.remove(key);
         }
-        self.count.fetch_sub(before - moving.len(), Ordering::AcqRel);
+        self.count.fetch_sub(before - reserved.len(), Ordering::AcqRel);
     }
 
     /// Returns whether a script has reserved `shard`. Exact if the caller holds its lock.
@@ -192,12 +192,12 @@ mod tests {
     #[test]
     fn key_is_marked_during_migration() {
         let reservations = Reservations::default();
-        let moves = |key: &[u8]| reservations.moves_any([key].into_iter());
-        reservations.begin_move([&b"a"[..], b"b", b"a"].into_iter());
+        let moves = |key: &[u8]| reservations.holds_any_key([key].into_iter());
+        reservations.reserve_keys([&b"a"[..], b"b", b"a"].into_iter());
         assert!(reservations.any() && moves(b"a") && moves(b"b") && !moves(b"c"));
-        reservations.end_move([&b"a"[..]].into_iter());
+        reservations.release_keys([&b"a"[..]].into_iter());
         assert!(reservations.any() && !moves(b"a"));
-        reservations.end_move([&b"b"[..]].into_iter());
+        reservations.release_keys([&b"b"[..]].into_iter());
         assert!(!reservations.any());
     }
 
@@ -210,11 +210,11 @@ mod tests {
         reservations.take(SHARD_COUNT - 1);
         reservations.take(0);
         assert_eq!(all(), [0, SHARD_COUNT - 1]);
-        reservations.begin_move([&b"a"[..]].into_iter());
+        reservations.reserve_keys([&b"a"[..]].into_iter());
         reservations.release_shards();
         assert_eq!(all(), []);
-        assert!(reservations.any_moves());
-        reservations.end_move([&b"a"[..]].into_iter());
+        assert!(reservations.any_keys());
+        reservations.release_keys([&b"a"[..]].into_iter());
         assert!(!reservations.any());
     }
 

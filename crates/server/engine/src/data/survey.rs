@@ -15,6 +15,8 @@ use values::{Hash, HashRef, Kind};
 
 /// The number of keys that one step visits, which takes about 0.2 ms.
 const STEP_KEYS: usize = 4_000;
+/// The number of buckets whose cache misses overlap.
+const PREFETCHED_BUCKETS: usize = 32;
 
 /// The types whose sizes are reported.
 pub const KINDS: [Kind; 5] = [Kind::String, Kind::List, Kind::Set, Kind::SortedSet, Kind::Hash];
@@ -112,7 +114,7 @@ impl Pass {
                     self.position = (db, cursor);
                     return false;
                 }
-                cursor = shard.scan(db, cursor, |entry| {
+                cursor = shard.scan_distinct(db, cursor, PREFETCHED_BUCKETS, |entry| {
                     summary.add(entry);
                     *keys = keys.saturating_sub(1);
                 });

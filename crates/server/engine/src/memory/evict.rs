@@ -199,7 +199,9 @@ impl Evictor {
         let mut shard = lock_briefly(node, location.shard())?;
         let entry = shard.find(*db, location.hash, key)?;
         let spared = is_volatile(self.policy) && entry.expire_at().is_none();
-        if spared || score(node, self.policy, clock, entry) < candidate.score {
+        // A long read would retain the value.
+        let is_reserved = node.data().reservations().holds_any_key([&**key].into_iter());
+        if spared || is_reserved || score(node, self.policy, clock, entry) < candidate.score {
             return None;
         }
         if let Some(ticks) = clock.ticks() {

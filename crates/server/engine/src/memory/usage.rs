@@ -12,8 +12,8 @@ use std::time::Duration;
 use tikv_jemalloc_ctl::thread::{ThreadLocal, allocatedp, deallocatedp};
 use tikv_jemalloc_ctl::{Access, AsName};
 
-/// How long eviction trusts the allocator's total before it reads a new one, in microseconds.
-const CONFIRMED_US: u64 = 1_000;
+/// How long eviction trusts the allocator's total before it reads a new one, in microseconds. A reading takes about 0.1 ms.
+const CONFIRMED_US: u64 = 100_000;
 /// How far uncounted memory may shrink before eviction reads a new total, in bytes.
 const NOT_COUNTED_STEP_BYTES: u64 = 256 << 10;
 /// How long the memory limit of the host or container is cached, in microseconds.

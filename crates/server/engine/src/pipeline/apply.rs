@@ -267,8 +267,7 @@ impl Worker<'_> {
         }
         loop {
             let locks = LockSet::keys(keyspace, &mut shards);
-            let mut is_reserved =
-                shards.iter().any(|&shard| self.node.data().reservations().holds(shard));
+            let mut is_reserved = self.is_reserved(requests, &shards);
             if let Some(mut locks) = locks.filter(|_| !is_reserved) {
                 let db = (requests.len() == 1).then_some(session.db);
                 let commands = requests
@@ -293,6 +292,21 @@ impl Worker<'_> {
                 return Ok(ApplyResult::Overtaken);
             }
         }
+    }
+
+    /// Returns whether `requests`, whose keys are in `shards`, must wait for a script or a long read. Writing to a value that
+    /// is being read would copy it.
+    #[inline]
+    fn is_reserved(&self, requests: &[(Request<'_>, PreparedRequest)], shards: &[u16]) -> bool {
+        let reservations = self.node.data().reservations();
+        if !reservations.any() {
+            return false;
+        }
+        let commands =
+            requests.iter().filter_map(|(request, prepared)| Some((prepared.command?, *request)));
+        let keys = commands.flat_map(|(command, request)| command.keys(request));
+        shards.iter().any(|&shard| reservations.holds(shard))
+            || reservations.holds_any_key(keys.map(|(_, key)| key))
     }
 
     /// Handles `CLUSTER GRANTSLOTS name epoch first last [first last ...]`: the primary is about to own these slots.

@@ -457,7 +457,7 @@ impl Host for Caller<'_, '_> {
         }
         self.call.worker.wait_while_halted();
         // Yield the CPU to threads that have just woken, such as an event loop.
-        self.yielder.yield_if_due(base::clock::monotonic_us, std::thread::yield_now);
+        self.yielder.yield_if_due();
         self.end.is_some()
     }
 

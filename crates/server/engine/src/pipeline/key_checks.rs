@@ -157,7 +157,7 @@ impl Call<'_, '_> {
         Ok(())
     }
 
-    /// Returns the holder of a reservation on a key that `request` names, or on a migrating key that it may change.
+    /// Returns the holder of a reservation on a key that `request` names, or on any key that it may change.
     fn reservation_holder(
         &self,
         command: &CommandEntry,
@@ -174,9 +174,9 @@ impl Call<'_, '_> {
             return Some(ReservedBy::Script);
         }
         let changes_all = command.flags.has(Flag::Write) && command.scope_of(request) == Scope::All;
-        let is_moving =
-            || changes_all && reservations.any_moves() || reservations.moves_any(keys());
-        reservations.holds_back(is_moving).then_some(ReservedBy::Move)
+        let is_reserved =
+            || changes_all && reservations.any_keys() || reservations.holds_any_key(keys());
+        reservations.holds_back(is_reserved).then_some(ReservedBy::Move)
     }
 
     #[inline(never)]

@@ -38,7 +38,7 @@ impl Context<'_> {
             self.node
                 .data()
                 .reservations()
-                .begin_move(serialized_keys.iter().map(|serialized| &*serialized.key));
+                .reserve_keys(serialized_keys.iter().map(|serialized| &*serialized.key));
         }
         self.session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
         let (began_us, as_primary) = (base::clock::monotonic_us(), !self.node.role().is_replica());
@@ -117,7 +117,7 @@ impl<'n> Worker<'n> {
     /// Clears the moving marks of the keys. `COPY` sets no marks, so any that exist belong to another migration.
     fn release(&self, migration: &Migration) {
         if !migration.target.copy {
-            self.node.data().reservations().end_move(names(&migration.serialized_keys));
+            self.node.data().reservations().release_keys(names(&migration.serialized_keys));
         }
     }
 

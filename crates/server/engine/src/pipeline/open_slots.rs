@@ -37,7 +37,7 @@ impl Call<'_, '_> {
         if self.program.is_some() {
             let shards = names.iter().map(|name| KeyLocation::of(name).shard()).collect();
             self.take(shards, || {
-                node.data().reservations().moves_any(names.iter().map(|name| &**name))
+                node.data().reservations().holds_any_key(names.iter().map(|name| &**name))
             });
         }
         let (mut found, now) = (KeyPresence::default(), base::clock::unix());

@@ -43,6 +43,9 @@ impl Worker<'_> {
             Writer::new(out, session.protocol).error(CommandError::of_panic(&*panic).wire());
             Outcome::Done
         });
+        if !self.large_values.reserved_keys.is_empty() {
+            self.end_long_read();
+        }
         if !self.deferred.is_empty() {
             self.serve_deferred();
         }
@@ -55,6 +58,17 @@ impl Worker<'_> {
             withhold(session, prepared, &outcome, start, out);
         }
         outcome
+    }
+
+    /// Releases the keys of a [long read](crate::context::long_read). Its references have been dropped with its locks.
+    #[cold]
+    fn end_long_read(&mut self) {
+        let keys = std::mem::take(&mut self.large_values.reserved_keys);
+        let reservations = self.node.data().reservations();
+        reservations.release_keys(keys.iter().map(|key| &**key));
+        if reservations.take_held_back() {
+            self.serve_delayed_clients();
+        }
     }
 
     #[inline]

@@ -52,7 +52,7 @@ pub(super) fn start(node: &Node) -> io::Result<Thread> {
     let node = node.shared().ok_or(io::ErrorKind::NotFound)?;
     let body = move || {
         place(&[&node.settings().server_cpulist]);
-        node.services().take_slices(Slices::Long);
+        node.services().take_slices(Slices::Background);
         let Some(mut worker) = Worker::new(&node) else {
             return tracing::error!(
                 "Cannot start the script thread: all worker slots are in use. This is a bug; please report it."
@@ -363,12 +363,17 @@ impl<'n> Worker<'n> {
             return false;
         }
         self.enter();
+        self.serve_delayed_clients();
+        self.leave();
+        true
+    }
+
+    /// Retries all blocked and parked requests. Must be called inside a request batch, without locks.
+    pub(super) fn serve_delayed_clients(&mut self) {
         self.effects.begin(self.node);
         self.effects.everything_ready();
         self.serve_removal_waiters();
-        self.leave();
         self.node.connections().loops().wake();
-        true
     }
 }
 
@@ -420,7 +425,7 @@ impl Call<'_, '_> {
         let reservations = self.worker.node.data().reservations();
         let keys = || command.keys(request).map(|(_, key)| key);
         let shards = keys().map(|key| KeyLocation::of(key).shard()).collect();
-        self.take(shards, || reservations.moves_any(keys()));
+        self.take(shards, || reservations.holds_any_key(keys()));
         let db = Some(self.session.db);
         let mut linked = self.worker.node.linked_shards(self.locks, db, (command, request));
         if !linked.is_empty() {
@@ -467,7 +472,7 @@ impl Call<'_, '_> {
             drop(exclusive);
             self.worker.reader_slot.enter();
         }
-        while node.data().reservations().any_moves() {
+        while node.data().reservations().any_keys() {
             thread::park_timeout(POLL_INTERVAL);
         }
     }

@@ -1,9 +1,14 @@
-//! Thread scheduling: CPU affinity from `server-cpulist` and related settings, and scheduler time slices
-//! (docs/internals/design.md).
+//! Thread scheduling: CPU affinity from `server-cpulist` and related settings, scheduler time slices, and the yields of
+//! background work (docs/internals/design/network.md).
 
 use base::CpuList;
 use conf::Text;
 use std::io;
+
+/// The shortest time between two yields, in microseconds. It is a little less than a background slice.
+const YIELD_INTERVAL_US: u64 = 250;
+/// The number of keys that a thread processes between two readings of the clock.
+const KEYS_PER_CHECK: usize = 32;
 
 /// How long a thread runs at a time when its CPU is contended. A thread with shorter slices runs first when it wakes;
 /// the CPU shares are unchanged.
@@ -11,8 +16,8 @@ use std::io;
 pub enum Slices {
     /// For threads that clients wait on.
     Short,
-    /// For background threads.
-    Long,
+    /// For threads that run for long, and use a [`Yielder`].
+    Background,
 }
 
 /// Pins the calling thread to the CPUs in the first non-empty list. If all are empty or pinning fails, the thread keeps
@@ -29,24 +34,40 @@ pub fn place(lists: &[&Text]) {
     }
 }
 
-/// Yields the CPU for at most about half of a thread's time.
+/// Makes background work yield the CPU every few hundred microseconds, but for at most about half of its time.
 ///
-/// A yield forfeits the rest of the time slice. On a busy CPU, a thread with long slices that yielded at every
-/// opportunity would run hundreds of times slower than its fair share allows.
+/// An event loop that has recently used its share of a CPU does not preempt the running thread when it wakes. Without a
+/// yield, it waits until the next scheduler tick, for up to 10 ms. A yield forfeits the rest of the time slice, so where
+/// the slices cannot be set, a thread that yielded at every opportunity would get far less than its share.
 #[derive(Debug, Default)]
-pub(crate) struct Yielder {
+pub struct Yielder {
     /// The monotonic time, in microseconds, before which the thread does not yield.
     next_us: u64,
+    keys: usize,
 }
 
 impl Yielder {
-    /// Calls `yield_now`, unless the previous yield ended less than its own duration ago.
-    pub(crate) fn yield_if_due(&mut self, now_us: impl Fn() -> u64, yield_now: impl FnOnce()) {
+    /// Yields if that is due. The caller should hold no lock.
+    pub fn yield_if_due(&mut self) {
+        self.yield_with(base::clock::monotonic_us, std::thread::yield_now);
+    }
+
+    /// Like [`Yielder::yield_if_due`], but cheap enough to follow each of many `keys`.
+    #[inline]
+    pub fn after(&mut self, keys: usize) {
+        self.keys += keys;
+        if self.keys >= KEYS_PER_CHECK {
+            self.keys = 0;
+            self.yield_if_due();
+        }
+    }
+
+    fn yield_with(&mut self, now_us: impl Fn() -> u64, yield_now: impl FnOnce()) {
         let before_us = now_us();
         if before_us >= self.next_us {
             yield_now();
             let after_us = now_us();
-            self.next_us = after_us + after_us.saturating_sub(before_us);
+            self.next_us = after_us + after_us.saturating_sub(before_us).max(YIELD_INTERVAL_US);
         }
     }
 }
@@ -65,14 +86,14 @@ mod tests {
                 now_us.set(now_us.get() + yield_us);
                 yields += 1;
             };
-            yielder.yield_if_due(|| now_us.get(), yield_now);
+            yielder.yield_with(|| now_us.get(), yield_now);
         }
         (yields, now_us.get())
     }
 
     #[test]
-    fn cheap_yields_are_never_skipped() {
-        assert_eq!(simulate(50).0, 3_000);
+    fn cheap_yields_follow_every_third_step() {
+        assert_eq!(simulate(50).0, 1_000);
     }
 
     #[test]

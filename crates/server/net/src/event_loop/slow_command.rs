@@ -4,19 +4,22 @@
 //! connection stays reserved, and its messages are deferred until it returns. While all spare threads are in use, further
 //! such commands are parked, so the event loop always serves quick commands and health checks.
 
+use super::LoopState;
 use super::absence::{DeferredMail, FinishedCommand};
 use super::batches::{execute, is_runnable};
 use super::spare::{Operation, Unmonitored};
-use super::{LoopState, SLOW_RETRY_MS};
 use crate::connection::{Connection, Suspension};
 use base::Millis;
 use engine::connections::mailbox::{Message, Push};
 use engine::connections::tracking::flag;
 use engine::context::Outcome;
 use engine::pipeline::{PendingRequest, RequestBatch};
+use std::time::Duration;
 
 /// A connection is closed if more pushes than this arrive during its command. It is the default limit of a subscriber.
 const DEFERRED_BYTES_MAX: usize = 32 << 20;
+/// After a slow command, its client waits for a tenth of its duration, up to this time.
+const HEAD_START_MAX: Duration = Duration::from_millis(6);
 /// How long slow commands postpone a save or rewrite, whose start would make all clients wait for them.
 const SNAPSHOT_DELAY_MAX: Millis = Millis(60_000);
 
@@ -70,6 +73,7 @@ impl LoopState<'_> {
             self.hold(slot, Suspension::Parked);
             return None;
         };
+        let began = self.now;
         let ticket =
             self.begin_operation(Operation::Command { slot, client: connection.session.info.id });
         if ticket == Err(Unmonitored::AllSparesBusy) {
@@ -92,7 +96,9 @@ impl LoopState<'_> {
         }
         let is_deferred = shortage.is_some();
         // The requests that have waited for this command run before the next one of its client.
-        std::thread::sleep(std::time::Duration::from_millis(3 * SLOW_RETRY_MS));
+        self.node.connections().loops().wake();
+        let duration_us = base::clock::monotonic().since(began).0 * 1000;
+        std::thread::sleep(Duration::from_micros(duration_us / 10).min(HEAD_START_MAX));
         let forward = self.worker.forward.take();
         self.end_stall(
             stall,

@@ -36,8 +36,16 @@ use std::sync::Arc;
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// The interval between the spare thread's checks.
+/// The interval between the spare thread's checks while only the AOF is written. A takeover does not help the writers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// The interval while clients send commands that may be slow.
+const COMMAND_CHECK_INTERVAL: Duration = Duration::from_millis(2);
+/// The number of checks for which that interval outlasts a command, so that the next one need not wake the spare thread.
+const COMMAND_CHECKS: u32 = 25;
+/// The duration that a command may take in addition for each connection, which a takeover has to register again.
+const DELAY_PER_CONNECTION: Duration = Duration::from_micros(4);
+/// The upper limit of that duration.
+const CONNECTIONS_DELAY_MAX: Duration = Duration::from_millis(50);
 /// The delay after a takeover has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -100,6 +108,8 @@ struct SharedState {
     starts: usize,
     /// Whether the first spare thread sleeps until the next operation.
     is_spare_parked: bool,
+    /// The number of checks that it still makes at the interval for commands.
+    command_checks: u32,
     /// The number of operations that have started.
     operations: u64,
     /// The operation in progress, during which `handover` contains the connections.
@@ -154,11 +164,14 @@ impl Handover {
     }
 }
 
-impl Operation {
-    /// Returns the number of check intervals after which the operation has stalled.
-    fn intervals_max(self) -> u32 {
-        // A takeover registers all connections again, and a command can be delayed by the scheduler alone.
-        if self == Operation::AofWrite { 1 } else { 2 }
+impl SharedState {
+    /// Returns the time after which `operation` has stalled, counted from the check that first finds it.
+    fn stall_delay(&self, operation: Operation) -> Duration {
+        if operation == Operation::AofWrite {
+            return CHECK_INTERVAL;
+        }
+        let connections = u32::try_from(self.handover.by_id.len()).unwrap_or(u32::MAX);
+        (DELAY_PER_CONNECTION * connections).min(CONNECTIONS_DELAY_MAX).max(COMMAND_CHECK_INTERVAL)
     }
 }
 
@@ -234,29 +247,40 @@ impl LoopThreads {
     fn await_stall(&self) -> Option<Ticket> {
         let own = thread::current().id();
         let mut seen = None;
-        let mut intervals = 0;
+        // The time since the latest operation was found, without pauses of the entire process.
+        let mut slept = Duration::ZERO;
         loop {
             let mut state = self.state.lock();
             if state.has_stopped {
                 return None;
             }
-            let mut parks = true;
+            let mut interval = None;
             if state.spares.front().is_some_and(|first| first.id() == own) {
                 let is_unchanged = seen.replace(state.operations) == Some(state.operations);
-                intervals = if is_unchanged { intervals + 1 } else { 0 };
-                if state.current.is_some_and(|ticket| intervals >= ticket.operation.intervals_max())
+                if !is_unchanged {
+                    slept = Duration::ZERO;
+                }
+                if state.current.is_some_and(|ticket| slept >= state.stall_delay(ticket.operation))
                 {
                     return state.current;
                 }
-                parks = is_unchanged && state.current.is_none();
-                state.is_spare_parked = parks;
+                state.command_checks = state.command_checks.saturating_sub(1);
+                if state.command_checks > 0 {
+                    interval = Some(COMMAND_CHECK_INTERVAL);
+                } else if !is_unchanged || state.current.is_some() {
+                    interval = Some(CHECK_INTERVAL);
+                }
+                state.is_spare_parked = interval.is_none();
             }
             drop(state);
-            if parks {
+            let Some(interval) = interval else {
                 thread::park();
-            } else {
-                thread::sleep(CHECK_INTERVAL);
-            }
+                continue;
+            };
+            let began_us = base::clock::monotonic_us();
+            thread::park_timeout(interval);
+            let elapsed_us = base::clock::monotonic_us().saturating_sub(began_us);
+            slept += Duration::from_micros(elapsed_us).min(interval);
         }
     }
 
@@ -337,8 +361,11 @@ impl<'n> LoopState<'n> {
         state.operations += 1;
         state.current = Some(ticket);
         state.handover.swap_with(self);
-        let parked =
-            take(&mut state.is_spare_parked).then(|| state.spares.front().cloned()).flatten();
+        let mut wakes_spare = take(&mut state.is_spare_parked);
+        if operation != Operation::AofWrite {
+            wakes_spare |= std::mem::replace(&mut state.command_checks, COMMAND_CHECKS) == 0;
+        }
+        let parked = wakes_spare.then(|| state.spares.front().cloned()).flatten();
         drop(state);
         if let Some(spare) = parked {
             spare.unpark();

@@ -87,6 +87,8 @@ pub struct LoadOptions<'a> {
     pub cold_store: Option<&'a dyn ColdStore>,
     /// Only verify the keys, and leave them out of the dataset.
     pub discards_keys: bool,
+    /// Clients are served during the load, so it yields the CPU to them.
+    pub is_background: bool,
 }
 
 impl LoadOptions<'_> {
@@ -107,6 +109,7 @@ impl LoadOptions<'_> {
             cold_store: node.memory().cold_store(),
             given_up: None,
             discards_keys: false,
+            is_background: false,
         }
     }
 }
@@ -135,6 +138,7 @@ impl Default for LoadOptions<'_> {
             cold_store: None,
             given_up: None,
             discards_keys: false,
+            is_background: false,
         }
     }
 }

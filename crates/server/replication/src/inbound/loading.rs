@@ -9,6 +9,7 @@ use crate::Shared;
 use base::disk::Scratch;
 use base::thread::{self, OnPanic};
 use base::{Offset, RunId};
+use engine::process::placement::{Slices, Yielder};
 use persist::snapshot::{Dataset, LoadOptions, read_dataset};
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -72,10 +73,12 @@ impl Load {
             piece: Vec::new(),
             at: 0,
             read_bytes: 0,
+            yielder: Yielder::default(),
             waiting_bytes: Arc::clone(&waiting_bytes),
             given_up: Arc::clone(&given_up),
         };
         let spawned = thread::spawn("repl-loader", OnPanic::ExitProcess, move || {
+            net::take_slices(Slices::Background);
             load(pipe, number, replid, offset);
         })
         .inspect_err(|error| {
@@ -121,6 +124,7 @@ struct Pipe {
     pieces: Receiver<Vec<u8>>,
     piece: Vec<u8>,
     at: usize,
+    yielder: Yielder,
     read_bytes: u64,
     waiting_bytes: Arc<AtomicUsize>,
     given_up: Arc<AtomicBool>,
@@ -128,6 +132,7 @@ struct Pipe {
 
 impl Read for Pipe {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.yielder.yield_if_due();
         while self.at == self.piece.len() {
             if self.given_up.load(Ordering::Acquire) {
                 return Err(io::Error::other("the load was aborted"));
@@ -166,7 +171,11 @@ fn load(mut pipe: Pipe, number: u64, replid: RunId, offset: Offset) {
 fn receive(pipe: &mut Pipe) -> Result<Received, LoadFailure> {
     let (node, given_up) = (Arc::clone(&pipe.shared.node), Arc::clone(&pipe.given_up));
     // Only the primary expires keys.
-    let options = LoadOptions { given_up: Some(&given_up), ..LoadOptions::of(&node, None) };
+    let options = LoadOptions {
+        given_up: Some(&given_up),
+        is_background: true,
+        ..LoadOptions::of(&node, None)
+    };
     let mut head = Vec::new();
     let file = staging::file_if_needed(&node, pipe, &mut head)?;
     let input = head.chain(pipe);

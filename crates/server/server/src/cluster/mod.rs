@@ -20,7 +20,6 @@ mod links;
 mod lossless;
 mod mover;
 mod movers;
-mod pace;
 mod role;
 mod settings;
 mod shared;

@@ -12,7 +12,6 @@ mod progress;
 mod tail;
 mod target;
 
-use super::pace::Pace;
 use super::shared::Shared;
 use crate::cluster::error::MigrationError;
 use ::cluster::{MigrationProtocol, MigrationTask, Phase};
@@ -20,6 +19,7 @@ use base::{Millis, Offset, RunId, clock};
 use engine::args::Request;
 use engine::changes::Operation;
 use engine::data::slots::{KeyBatch, SerializedKey};
+use engine::process::placement::{Slices, Yielder};
 use keyspace::{DbId, DbOwner, Slot};
 use linked::LinkHistory;
 use progress::CopyProgress;
@@ -283,7 +283,8 @@ impl<'s, S: Sink> Mover<'s, S> {
     fn copy(&mut self) -> Result<(), MigrationError> {
         self.carry_on(Phase::Copying)?;
         let (slots, mut portions) = (self.task.slots.clone(), 0);
-        let mut pace = Pace::begin();
+        net::take_slices(Slices::Background);
+        let mut yielder = Yielder::default();
         let count = slots.len();
         for (done, slot) in slots.iter().map(Slot).enumerate() {
             let mut after = None;
@@ -298,7 +299,7 @@ impl<'s, S: Sink> Mover<'s, S> {
                 let Mover { shared, task, target, copied, links, encoder, .. } = self;
                 Relay { shared, task, target, copied, links, encoder }.send_batch(&keys)?;
                 self.target.sink.let_catch_up()?;
-                pace.after(keys.len());
+                yielder.after(keys.len());
                 after = Some(through);
                 portions += 1;
                 if portions % PORTIONS == 0 {
@@ -340,7 +341,7 @@ impl<'s, S: Sink> Mover<'s, S> {
         drop(exclusive);
         self.held = Some(clock::monotonic());
         // A MIGRATE that is still in progress finishes by deleting the keys that it has sent.
-        while self.shared.node.data().reservations().any_moves() {
+        while self.shared.node.data().reservations().any_keys() {
             self.carry_on(Phase::Holding)?;
             thread::sleep(POLL_INTERVAL);
         }

@@ -3,11 +3,11 @@
 //! One thread performs them in the requested order, so keys that return with a slot are never mistaken for keys that
 //! had to be deleted.
 
-use super::pace::Pace;
 use super::shared::Shared;
 use ::cluster::{SlotSet, StagedKeyWork};
 use base::thread::{self, OnPanic};
 use engine::pipeline::Worker;
+use engine::process::placement::{Slices, Yielder};
 use keyspace::Slot;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -107,11 +107,13 @@ fn keep_seized(shared: &Shared, lost: &SlotSet) {
 
 fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
     keep_seized(shared, lost);
-    let (mut deleted, mut pace) = (0, Pace::begin());
+    net::take_slices(Slices::Background);
+    let mut yielder = Yielder::default();
+    let mut deleted = 0;
     for slot in lost.iter() {
         let keys = worker.drop_slots([Slot(slot)]);
         deleted += keys;
-        pace.after(keys);
+        yielder.after(keys);
     }
     shared.machine.lock().handle_deleted();
     if deleted > 0 {
@@ -122,11 +124,12 @@ fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
 /// Moves the staged keys of `slots` to their databases. Clients of the slots are waiting for this.
 fn publish_all(shared: &Shared, worker: &mut Worker<'_>, slots: &SlotSet) {
     let (mut published, mut keys) = (SlotSet::default(), 0);
-    let mut pace = Pace::begin();
+    net::take_slices(Slices::Background);
+    let mut yielder = Yielder::default();
     for slot in slots.iter() {
         let of_slot = worker.publish_slots([Slot(slot)]);
         keys += of_slot;
-        pace.after(of_slot);
+        yielder.after(of_slot);
         published.insert(slot);
         if keys >= PUBLISHED_AT_ONCE {
             shared.published(&published);

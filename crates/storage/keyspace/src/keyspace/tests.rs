@@ -601,3 +601,56 @@ fn a_flushed_database_is_saved_when_it_is_freed() {
     let kept = recorder.kept();
     assert_eq!((kept.entries.len(), kept.twice), (100, 0));
 }
+
+#[test]
+fn a_distinct_scan_visits_each_remaining_key_once_while_the_table_shrinks() {
+    for seed in 0..50 {
+        let mut random = base::random::Random::from_seed(seed);
+        let mut shard = Shard::default();
+        let mut keys: Vec<Vec<u8>> = (0..2_000).map(|at| format!("{seed}:{at}").into()).collect();
+        for key in &keys {
+            let entry = crate::Entry::new(key, structures::NewValue::Int(1), None);
+            shard.insert(DbId::ZERO, Keyspace::hash(key), entry);
+        }
+        let mut visits = BTreeMap::<Vec<u8>, usize>::new();
+        let mut cursor = 0;
+        loop {
+            cursor = shard.scan_distinct(DbId::ZERO, cursor, 3, |entry| {
+                *visits.entry(entry.key().to_vec()).or_default() += 1;
+            });
+            if cursor == 0 {
+                break;
+            }
+            let len = keys.len().saturating_sub(usize::try_from(random.below(300)).unwrap());
+            for key in keys.split_off(len.max(50)) {
+                shard.remove(DbId::ZERO, Keyspace::hash(&key), &key);
+            }
+        }
+        assert!(keys.iter().all(|key| visits.contains_key(key)), "seed {seed}");
+        assert!(visits.values().all(|&count| count == 1), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_thread_that_waits_for_one_of_many_shards_holds_none() {
+    let keyspace = Keyspace::new(1);
+    let has_started = AtomicBool::new(false);
+    let slow = keyspace.lock(5);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            has_started.store(true, Ordering::SeqCst);
+            let mut locks = crate::LockSet::none(&keyspace);
+            locks.replace(&[1, 5, 9]);
+            assert!(locks.indexes().unwrap().eq([1, 5, 9]));
+        });
+        let mut free_checks = 0;
+        let is_free = || {
+            let is_free = has_started.load(Ordering::SeqCst) && keyspace.try_lock(1).is_some();
+            free_checks = if is_free { free_checks + 1 } else { 0 };
+            (free_checks > 10).then_some(())
+        };
+        let result = base::poll::within(base::poll::TIMEOUT, base::poll::PAUSE_MAX, is_free);
+        drop(slow);
+        assert!(result.is_some());
+    });
+}

@@ -11,6 +11,7 @@ use crate::collection::has_capacity;
 use crate::fields::{Field, Fields, has_expired, value_of};
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
+use crate::shared::Shared;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use base::random::Random;
@@ -45,7 +46,7 @@ pub struct Hash(Form);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Form {
     Packed(PackedHash),
-    Large(Box<Fields>),
+    Large(Shared<Box<Fields>>),
 }
 
 /// A view of a hash. Methods that take `now` ignore fields that have expired by then; pass zero to include all fields.
@@ -64,6 +65,14 @@ impl Default for Hash {
 }
 
 impl Hash {
+    /// See [`Object::shared_copy`](crate::Object::shared_copy).
+    pub(crate) fn shared_copy(&mut self) -> Hash {
+        match &mut self.0 {
+            Form::Large(large) => Hash(Form::Large(Shared::CopyOnWrite(large.share()))),
+            Form::Packed(_) => self.clone(),
+        }
+    }
+
     /// Creates a packed hash from a listpack of pairs from an external source. Returns `None` if it exceeds the limits or
     /// may have duplicates. O(n log n).
     pub fn of_listpack(listpack: Listpack<'_>, limits: HashLimits) -> Option<Hash> {
@@ -104,7 +113,7 @@ impl Hash {
     pub fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {
             Form::Packed(packed) => packed.remove(field),
-            Form::Large(fields) => fields.remove(field),
+            Form::Large(fields) => fields.make_mut().remove(field),
         }
     }
 
@@ -112,7 +121,7 @@ impl Hash {
     pub fn set_expire_at(&mut self, field: &[u8], at: Option<Millis>) -> bool {
         match &mut self.0 {
             Form::Packed(packed) => packed.set_expire_at(field, at),
-            Form::Large(fields) => fields.set_expire_at(field, at),
+            Form::Large(fields) => fields.make_mut().set_expire_at(field, at),
         }
     }
 
@@ -123,10 +132,10 @@ impl Hash {
             self.as_ref().each(|field, value, expire_at| {
                 fields.insert(field.bytes(&mut name), value.bytes(&mut text), expire_at);
             });
-            self.0 = Form::Large(fields);
+            self.0 = Form::Large(fields.into());
         }
         match &mut self.0 {
-            Form::Large(fields) => fields,
+            Form::Large(fields) => fields.make_mut(),
             Form::Packed(_) => unreachable!("the hash was just converted"),
         }
     }
@@ -323,28 +332,28 @@ impl Value for Hash {
 
     fn fragmented(&self) -> Option<&dyn Fragmented> {
         match &self.0 {
-            Form::Large(fields) => Some(&**fields),
+            Form::Large(fields) => Some(&***fields),
             Form::Packed(_) => None,
         }
     }
 
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
         match &mut self.0 {
-            Form::Large(fields) => Some(&mut **fields),
+            Form::Large(fields) => Some(&mut **fields.make_mut()),
             Form::Packed(_) => None,
         }
     }
 
     fn journaled(&self) -> Option<&dyn Journaled> {
         match &self.0 {
-            Form::Large(fields) => Some(&**fields),
+            Form::Large(fields) => Some(&***fields),
             Form::Packed(_) => None,
         }
     }
 
     fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         match &mut self.0 {
-            Form::Large(fields) => Some(&mut **fields),
+            Form::Large(fields) => Some(&mut **fields.make_mut()),
             Form::Packed(_) => None,
         }
     }
@@ -355,7 +364,7 @@ impl Value for Hash {
                 packed.sweep(now, removed);
                 true
             }
-            Form::Large(fields) => fields.sweep(now, buckets, removed),
+            Form::Large(fields) => fields.make_mut().sweep(now, buckets, removed),
         }
     }
 
@@ -366,6 +375,7 @@ impl Value for Hash {
                 0
             }
             Form::Large(fields) => {
+                let Some(fields) = fields.unique_mut() else { return 0 };
                 mover.boxed(fields);
                 fields.relocate(reached, elements, mover)
             }

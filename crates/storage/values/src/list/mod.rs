@@ -55,6 +55,14 @@ impl Default for List {
 }
 
 impl List {
+    /// See [`Object::shared_copy`](crate::Object::shared_copy).
+    pub(crate) fn shared_copy(&mut self) -> List {
+        match &mut self.0 {
+            Form::Large(large) => List(Form::Large(Box::new(large.shared_copy()))),
+            Form::Packed(_) => self.clone(),
+        }
+    }
+
     /// Appends the elements of a listpack from an external source, as one node if possible. O(bytes).
     pub fn push_listpack(&mut self, listpack: Listpack<'_>, limits: ListLimits) {
         let bytes = listpack.as_bytes().len();

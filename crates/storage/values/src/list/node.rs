@@ -81,6 +81,11 @@ pub enum Part<'a> {
 }
 
 impl Node {
+    /// Returns a node that refers to the same contents until either is modified.
+    pub(super) fn shared_copy(&mut self) -> Node {
+        Node { body: self.share(), ..*self }
+    }
+
     /// Creates a node with one element.
     pub(super) fn of(element: &[u8], limits: ListLimits) -> Node {
         if limits.is_long(element.len()) {

@@ -67,6 +67,12 @@ impl Quicklist {
         self.nodes.iter().map(|node| node.open().into())
     }
 
+    /// Returns a list that refers to the same nodes until either is modified. O(nodes).
+    pub(super) fn shared_copy(&mut self) -> Quicklist {
+        let nodes = self.nodes.iter_mut().map(Node::shared_copy).collect();
+        Quicklist { nodes, journal: Journal::default(), ..*self }
+    }
+
     /// Returns copy-on-write references to the current nodes. O(nodes).
     pub fn share(&mut self) -> SharedNodes {
         SharedNodes(self.nodes.iter_mut().map(Node::share).collect())

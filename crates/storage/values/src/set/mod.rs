@@ -11,6 +11,7 @@ pub use large::LargeSet;
 use crate::collection::has_capacity;
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
+use crate::shared::Shared;
 use crate::simd::KERNELS;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
@@ -46,7 +47,7 @@ pub struct Set(Form);
 enum Form {
     Ints(IntsetBuf),
     Packed(PackBuf),
-    Large(Box<LargeSet>),
+    Large(Shared<Box<LargeSet>>),
 }
 
 /// A view of a set.
@@ -74,6 +75,14 @@ impl From<IntsetBuf> for Set {
 }
 
 impl Set {
+    /// See [`Object::shared_copy`](crate::Object::shared_copy).
+    pub(crate) fn shared_copy(&mut self) -> Set {
+        match &mut self.0 {
+            Form::Large(large) => Set(Form::Large(Shared::CopyOnWrite(large.share()))),
+            Form::Ints(_) | Form::Packed(_) => self.clone(),
+        }
+    }
+
     /// Creates a packed set from a listpack from an external source. Returns `None` if it exceeds the limits, may have
     /// duplicates or has only integers. O(n log n).
     pub fn of_listpack(listpack: Listpack<'_>, limits: SetLimits) -> Option<Set> {
@@ -101,7 +110,7 @@ impl Set {
     /// Adds a member and returns whether it is new.
     pub fn add(&mut self, member: &[u8], limits: SetLimits) -> bool {
         match &mut self.0 {
-            Form::Large(large) => return large.insert(member, None),
+            Form::Large(large) => return large.make_mut().insert(member, None),
             Form::Ints(ints) => {
                 if let Some(value) = Item::Bytes(member).as_int() {
                     let added = ints.insert(value);
@@ -144,7 +153,7 @@ impl Set {
                 Item::Bytes(member).as_int().is_some_and(|value| ints.remove(value))
             }
             Form::Packed(pack) => find(pack.view(), member).map(|at| pack.remove(at, 1)).is_some(),
-            Form::Large(large) => large.remove(member),
+            Form::Large(large) => large.make_mut().remove(member),
         }
     }
 
@@ -182,10 +191,10 @@ impl Set {
             for member in self.as_ref().iter() {
                 large.insert(member.bytes(&mut digits), None);
             }
-            self.0 = Form::Large(large);
+            self.0 = Form::Large(large.into());
         }
         match &mut self.0 {
-            Form::Large(large) => large,
+            Form::Large(large) => large.make_mut(),
             Form::Ints(_) | Form::Packed(_) => unreachable!("the set was just converted"),
         }
     }
@@ -353,28 +362,28 @@ impl Value for Set {
 
     fn fragmented(&self) -> Option<&dyn Fragmented> {
         match &self.0 {
-            Form::Large(large) => Some(&**large),
+            Form::Large(large) => Some(&***large),
             Form::Ints(_) | Form::Packed(_) => None,
         }
     }
 
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
         match &mut self.0 {
-            Form::Large(large) => Some(&mut **large),
+            Form::Large(large) => Some(&mut **large.make_mut()),
             Form::Ints(_) | Form::Packed(_) => None,
         }
     }
 
     fn journaled(&self) -> Option<&dyn Journaled> {
         match &self.0 {
-            Form::Large(large) => Some(&**large),
+            Form::Large(large) => Some(&***large),
             Form::Ints(_) | Form::Packed(_) => None,
         }
     }
 
     fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         match &mut self.0 {
-            Form::Large(large) => Some(&mut **large),
+            Form::Large(large) => Some(&mut **large.make_mut()),
             Form::Ints(_) | Form::Packed(_) => None,
         }
     }
@@ -382,7 +391,7 @@ impl Value for Set {
     fn sweep(&mut self, now: Millis, buckets: usize, removed: &mut dyn FnMut(&[u8])) -> bool {
         match &mut self.0 {
             Form::Ints(_) | Form::Packed(_) => true,
-            Form::Large(large) => large.sweep(now, buckets, removed),
+            Form::Large(large) => large.make_mut().sweep(now, buckets, removed),
         }
     }
 
@@ -391,6 +400,7 @@ impl Value for Set {
             Form::Ints(ints) => ints.relocate(mover),
             Form::Packed(pack) => pack.relocate(mover),
             Form::Large(large) => {
+                let Some(large) = large.unique_mut() else { return 0 };
                 mover.boxed(large);
                 return large.relocate(reached, elements, mover);
             }

@@ -15,6 +15,7 @@ pub use packed::{listpack_len_max, to_listpack};
 use crate::collection::has_capacity;
 use crate::fragment::Fragmented;
 use crate::journal::Journaled;
+use crate::shared::Shared;
 use crate::{Collection, Kind, Value, import};
 use base::Millis;
 use std::cmp::Ordering;
@@ -55,7 +56,7 @@ pub struct SortedSet(Form);
 #[derive(Clone, Debug)]
 enum Form {
     Packed(PackBuf),
-    Large(Box<LargeSortedSet>),
+    Large(Shared<Box<LargeSortedSet>>),
 }
 
 /// A view of a sorted set.
@@ -90,6 +91,14 @@ fn order(score: f64, member: &[u8], other_score: f64, other: &[u8]) -> Ordering 
 }
 
 impl SortedSet {
+    /// See [`Object::shared_copy`](crate::Object::shared_copy).
+    pub(crate) fn shared_copy(&mut self) -> SortedSet {
+        match &mut self.0 {
+            Form::Large(large) => SortedSet(Form::Large(Shared::CopyOnWrite(large.share()))),
+            Form::Packed(_) => self.clone(),
+        }
+    }
+
     /// Creates a packed sorted set from a listpack of members and scores from an external source. Returns `None` if it
     /// exceeds the limits, may have duplicates, is out of order or has an invalid score. O(n log n).
     pub fn of_listpack(listpack: Listpack<'_>, limits: SortedSetLimits) -> Option<SortedSet> {
@@ -116,7 +125,7 @@ impl SortedSet {
         }
         let mut builder = SortedBuilder::new(KeyHash::of, members.size_hint().0);
         members.for_each(|(member, score)| builder.add(member, score, |_, last| last));
-        SortedSet(Form::Large(Box::new(builder.finish().into())))
+        SortedSet(Form::Large(Shared::Owned(Box::new(builder.finish().into()))))
     }
 
     /// Like [`SortedSet::of_members`], for members without expiries that are hashed with [`KeyHash`].
@@ -126,7 +135,7 @@ impl SortedSet {
         if limits.admit(members.clone()) {
             return SortedSet::of_members(members, limits);
         }
-        SortedSet(Form::Large(Box::new(sorted.into())))
+        SortedSet(Form::Large(Shared::Owned(Box::new(sorted.into()))))
     }
 
     /// Inserts a member, or updates its score and preserves its expiry. Returns the previous score.
@@ -163,7 +172,7 @@ impl SortedSet {
                 pack.remove(at, 2);
                 Some(score)
             }
-            Form::Large(large) => large.remove(member),
+            Form::Large(large) => large.make_mut().remove(member),
         }
     }
 
@@ -174,7 +183,7 @@ impl SortedSet {
                 let count = ranks.end.min(pack.len() / 2).saturating_sub(ranks.start);
                 pack.remove(pack.view().position(ranks.start.saturating_mul(2)), 2 * count);
             }
-            Form::Large(large) => large.remove_ranks(ranks),
+            Form::Large(large) => large.make_mut().remove_ranks(ranks),
         }
     }
 
@@ -201,10 +210,10 @@ impl SortedSet {
             for (member, score) in view.iter(0..view.len()) {
                 large.insert(member.bytes(&mut digits), score);
             }
-            self.0 = Form::Large(large);
+            self.0 = Form::Large(large.into());
         }
         match &mut self.0 {
-            Form::Large(large) => large,
+            Form::Large(large) => large.make_mut(),
             Form::Packed(_) => unreachable!("the sorted set was just converted"),
         }
     }
@@ -343,28 +352,28 @@ impl Value for SortedSet {
 
     fn fragmented(&self) -> Option<&dyn Fragmented> {
         match &self.0 {
-            Form::Large(large) => Some(&**large),
+            Form::Large(large) => Some(&***large),
             Form::Packed(_) => None,
         }
     }
 
     fn fragmented_mut(&mut self) -> Option<&mut dyn Fragmented> {
         match &mut self.0 {
-            Form::Large(large) => Some(&mut **large),
+            Form::Large(large) => Some(&mut **large.make_mut()),
             Form::Packed(_) => None,
         }
     }
 
     fn journaled(&self) -> Option<&dyn Journaled> {
         match &self.0 {
-            Form::Large(large) => Some(&**large),
+            Form::Large(large) => Some(&***large),
             Form::Packed(_) => None,
         }
     }
 
     fn journaled_mut(&mut self) -> Option<&mut dyn Journaled> {
         match &mut self.0 {
-            Form::Large(large) => Some(&mut **large),
+            Form::Large(large) => Some(&mut **large.make_mut()),
             Form::Packed(_) => None,
         }
     }
@@ -372,7 +381,7 @@ impl Value for SortedSet {
     fn sweep(&mut self, now: Millis, buckets: usize, removed: &mut dyn FnMut(&[u8])) -> bool {
         match &mut self.0 {
             Form::Packed(_) => true,
-            Form::Large(large) => large.sweep(now, buckets, removed),
+            Form::Large(large) => large.make_mut().sweep(now, buckets, removed),
         }
     }
 
@@ -383,6 +392,7 @@ impl Value for SortedSet {
                 0
             }
             Form::Large(large) => {
+                let Some(large) = large.unique_mut() else { return 0 };
                 mover.boxed(large);
                 large.relocate(reached, elements, mover)
             }

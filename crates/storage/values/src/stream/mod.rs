@@ -116,6 +116,17 @@ impl Stream {
         self.blocks.iter().map(|(&first, block)| (first, block.to_listpack()))
     }
 
+    /// Returns a stream that refers to the same blocks until either is modified. O(blocks + pending entries).
+    pub(crate) fn shared_copy(&mut self) -> Stream {
+        Stream {
+            blocks: self.share().into_iter().collect(),
+            groups: self.groups.clone(),
+            producers: self.producers.clone(),
+            journal: Journal::default(),
+            ..*self
+        }
+    }
+
     /// Returns copy-on-write references to the current blocks, with their first IDs. O(blocks).
     pub fn share(&mut self) -> Vec<(StreamId, Shared<StoredBlock>)> {
         let is_cold = |block: &StoredBlock| block.cold_bytes() > 0;

@@ -13,6 +13,7 @@ use base::random::Random;
 use base::thread::{self, OnPanic};
 use engine::data::image::{self, BadValue, LoadedEntry, PartialValue};
 use engine::keys::KeyLocation;
+use engine::process::placement::Yielder;
 use keyspace::{DbId, Entry, SHARD_COUNT, Shard};
 use rdb::{Item, LoadError, LoadedKey, MemberExpiry, RawKeys};
 use std::collections::BTreeSet;
@@ -175,6 +176,7 @@ pub(super) struct Builder<'a> {
     /// The parser of the member expiry fields for that key.
     expiry: MemberExpiry,
     random: Random,
+    yielder: Option<Yielder>,
 }
 
 impl<'a> Builder<'a> {
@@ -192,6 +194,7 @@ impl<'a> Builder<'a> {
             key: None,
             expiry,
             random: Random::from_system(),
+            yielder: context.options.is_background.then(Yielder::default),
         }
     }
 
@@ -227,6 +230,9 @@ impl<'a> Builder<'a> {
     /// Builds the entry for a key whose record ends at `offset`. `leading` has the earlier parts of its value. A corrupt
     /// value drops only its own key.
     pub(super) fn add(&mut self, db: DbId, leading: PartialValue, loaded: LoadedKey, offset: u64) {
+        if let Some(yielder) = &mut self.yielder {
+            yielder.after(1);
+        }
         (self.key, self.expiry) = (None, MemberExpiry::default());
         let LoadedKey { key, value, attributes } = loaded;
         let at = attributes.expire_at;

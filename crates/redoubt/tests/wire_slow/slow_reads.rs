@@ -1,0 +1,121 @@
+//! In every mode, a slow read causes no failover, and delays no client of another key, even in its shard.
+
+use crate::support::groups::{detect_failures, group, is_primary};
+use crate::support::server::{Client, Server, ask, request, wait_until};
+use crate::support::{cluster, lossless};
+use base::clock;
+use resp::value::Value;
+use std::net::TcpStream;
+use std::thread;
+
+/// The sizes at which an unoptimized server takes about 0.3 s for each read.
+const FIELDS: usize = 800_000;
+const MEMBERS: usize = 300_000;
+const DOCUMENTS: usize = 2_000;
+const TEXT_BYTES: usize = 4_500;
+/// The factor by which the long run of `cargo xtask soak` makes the reads slower.
+const LONG_RUN_SCALE: usize = 9;
+/// A busy host can delay the other client by itself, but a lock does so in every attempt.
+const ATTEMPTS: usize = 4;
+
+/// Sends `command` with the arguments that `element` returns for the numbers below `count`, in parts.
+fn add(
+    client: &mut Client<TcpStream>,
+    command: &[&str],
+    count: usize,
+    element: fn(usize) -> Vec<String>,
+) {
+    const PART: usize = 10_000;
+    for first in (0..count).step_by(PART) {
+        let elements: Vec<String> = (first..count.min(first + PART)).flat_map(element).collect();
+        let arguments = command.iter().copied().chain(elements.iter().map(String::as_str));
+        assert_eq!(client.call(&arguments.collect::<Vec<_>>()).as_error(), None);
+    }
+}
+
+/// Creates the data, all in one shard, and returns the reads.
+fn prepare(client: &mut Client<TcpStream>) -> Vec<Vec<String>> {
+    let scale = if std::env::var_os("PROPTEST_CASES").is_some() { LONG_RUN_SCALE } else { 1 };
+    add(client, &["hset", "{b}hash"], scale * FIELDS, |at| vec![at.to_string(), "1".to_owned()]);
+    add(client, &["sadd", "{b}set"], scale * MEMBERS, |at| vec![at.to_string()]);
+    client.call(&["set", "{b}text", &"ab".repeat(scale.isqrt() * TEXT_BYTES / 2)]);
+    assert_eq!(ask(client, "ft.create index prefix 1 {b}doc schema n numeric sortable"), "OK");
+    let script = "for n = 1, ARGV[1] do redis.call('hset', KEYS[1] .. n, 'n', n) end";
+    let created = client.call(&["eval", script, "1", "{b}doc", &(scale * DOCUMENTS).to_string()]);
+    assert_eq!(created.as_error(), None);
+    let search = "ft.aggregate index * timeout 0".to_owned()
+        + &" apply sqrt(@n)+log(@n)+sqrt(@n)+log(@n) as x".repeat(250)
+        + " groupby 0 reduce sum 1 @x";
+    let keys = format!("keys *[{}]", "efghijk".repeat(700));
+    let others =
+        ["hgetall {b}hash", "sunion {b}set {b}none", "sort {b}set alpha", "lcs {b}text {b}text"];
+    let lines = others.into_iter().chain([keys.as_str(), search.as_str()]);
+    lines.map(|line| line.split(' ').map(str::to_owned).collect()).collect()
+}
+
+/// Runs `read` while another client writes. Returns whether that client never waited for half of its duration.
+fn serves_others(primary: &Server, read: &[String]) -> bool {
+    let mut slow = primary.connect();
+    let mut other = primary.connect();
+    let began = clock::monotonic();
+    slow.send(&request(&read.iter().map(String::as_str).collect::<Vec<_>>()));
+    thread::scope(|scope| {
+        let reader = scope.spawn(move || {
+            let mut first = [0; 200];
+            let len = slow.stream.peek(&mut first).unwrap();
+            assert_ne!(first[0], b'-', "{}", String::from_utf8_lossy(&first[..len]));
+            clock::monotonic().since(began)
+        });
+        let mut longest = base::Millis(0);
+        while !reader.is_finished() {
+            let sent = clock::monotonic();
+            assert!(matches!(other.call(&["incr", "{b}other"]), Value::Integer(_)));
+            longest = longest.max(clock::monotonic().since(sent));
+            base::poll::pause();
+        }
+        let duration = reader.join().unwrap();
+        eprintln!("{}: {duration} ms, and another client waited for {longest} ms", read[0]);
+        longest.0 < duration.0 / 2
+    })
+}
+
+/// Runs the reads on the first of `servers`, once `detect_failures` has shortened the timeouts.
+fn check(servers: &[&Server], detect_failures: impl FnOnce()) {
+    let primary = servers[0];
+    let mut client = primary.connect();
+    let reads = prepare(&mut client);
+    let end = primary.info("master_repl_offset");
+    let replicas = servers.iter().filter(|server| !is_primary(server));
+    let replicas: Vec<_> = replicas.collect();
+    wait_until(
+        || replicas.iter().all(|replica| replica.info("master_repl_offset") >= end),
+        || "a replica has not caught up".to_owned(),
+    );
+    detect_failures();
+    for read in reads {
+        assert!((0..ATTEMPTS).any(|_| serves_others(primary, &read)), "{}", read[0]);
+    }
+    // A failover would have closed this connection, or made it read-only.
+    assert_eq!(ask(&mut client, "set {b}other 0"), "OK");
+    assert!(!replicas.into_iter().any(|replica| is_primary(replica)));
+}
+
+#[test]
+fn in_a_group() {
+    let servers = group();
+    check(&servers.each_ref(), || servers.iter().for_each(detect_failures));
+}
+
+#[test]
+fn in_a_cluster() {
+    let nodes = cluster::cluster();
+    check(&[&nodes[0].server, &nodes[3].server], || cluster::detect_failures(&nodes));
+}
+
+#[test]
+fn in_a_lossless_group() {
+    let servers = lossless::group(3);
+    check(&servers.iter().collect::<Vec<_>>(), || {
+        servers[0].connect().set("lossless-election-timeout", "1500");
+    });
+}
