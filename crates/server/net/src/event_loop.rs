@@ -189,7 +189,9 @@ impl LoopState<'_> {
     fn run(&mut self) -> io::Result<Exit> {
         self.change_listeners();
         while !self.home.handle().stopping.load(Ordering::Acquire) {
-            self.driver.wait(self.sleep_ms())?;
+            let sleep_ms = self.sleep_ms();
+            let wait = |has_mail| self.driver.wait(if has_mail { 0 } else { sleep_ms });
+            self.home.mailbox.sleep(wait)?;
             let began_us = base::clock::monotonic_us();
             let measures = self.node.debug().is_on(DebugSwitch::MeasureCpu);
             let began_cpu_us = measures.then(base::clock::thread_cpu_us);
@@ -215,6 +217,9 @@ impl LoopState<'_> {
             self.run_batches();
             if self.is_replaced {
                 return Ok(Exit::Replaced);
+            }
+            if self.home.mailbox.has_mail() {
+                self.take_mail();
             }
             self.flush_forwarding();
             self.limit_clients();

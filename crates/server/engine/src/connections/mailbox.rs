@@ -146,6 +146,8 @@ pub struct Mailbox {
     /// See [`Mailbox::served_at`]. It is 0 until the event loop runs.
     served_at: AtomicU64,
     notified: AtomicBool,
+    /// Whether the owner will check for mail before it sleeps, and so needs no wake-up.
+    is_awake: AtomicBool,
     is_vacant: AtomicBool,
     wake: Box<dyn Fn() + Send + Sync>,
 }
@@ -172,6 +174,7 @@ impl Mailbox {
             in_transit_bytes: AtomicUsize::new(0),
             served_at: AtomicU64::new(0),
             notified: AtomicBool::new(false),
+            is_awake: AtomicBool::new(false),
             is_vacant: AtomicBool::new(false),
             wake,
         }
@@ -202,9 +205,20 @@ impl Mailbox {
             }
             self.sent.store(queue.taken + queue.messages.len() as u64, Ordering::Release);
         }
-        if !self.notified.swap(true, Ordering::AcqRel) {
+        if !self.notified.swap(true, Ordering::SeqCst) && !self.is_awake.load(Ordering::SeqCst) {
             (self.wake)();
         }
+    }
+
+    /// Calls `sleep` with whether mail is pending. From its return until the next call, senders do not wake the owner, which saves
+    /// two system calls and an iteration whenever an event loop sends a message to one of its own clients.
+    #[inline]
+    pub fn sleep<T>(&self, sleep: impl FnOnce(bool) -> T) -> T {
+        // Either a sender sees this store, or the load sees its message.
+        self.is_awake.store(false, Ordering::SeqCst);
+        let result = sleep(self.notified.load(Ordering::SeqCst));
+        self.is_awake.store(true, Ordering::Relaxed);
+        result
     }
 
     /// Returns whether messages may be pending. Costs one load.
@@ -316,6 +330,19 @@ mod tests {
         // The mailbox is empty again.
         mailbox.send(push(&[1], 200));
         assert!(matches!(mailbox.take().front(), Some(Message::Push(_))));
+    }
+
+    #[test]
+    fn only_a_sleeping_owner_is_woken() {
+        let wakes = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&wakes);
+        let mailbox = Mailbox::new(Box::new(move || _ = counter.fetch_add(1, Ordering::Relaxed)));
+        assert!(!mailbox.sleep(|has_mail| has_mail));
+        mailbox.send(Message::Recheck);
+        assert!(mailbox.sleep(|has_mail| has_mail));
+        assert_eq!((mailbox.take().len(), wakes.load(Ordering::Relaxed)), (1, 0));
+        mailbox.sleep(|_| mailbox.send(Message::Recheck));
+        assert_eq!(wakes.load(Ordering::Relaxed), 1);
     }
 
     #[test]
