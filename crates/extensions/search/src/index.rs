@@ -15,6 +15,7 @@
 mod analysis;
 mod compaction;
 pub(crate) mod contents;
+mod cut;
 pub(crate) mod dictionary;
 pub(crate) mod documents;
 mod images;

@@ -4,6 +4,7 @@ mod catalog;
 mod limits;
 mod nesting;
 mod options;
+mod pauses;
 mod permissions;
 mod queries;
 mod random;

@@ -61,7 +61,7 @@ pub(super) struct Queue {
     pub(super) end: u64,
     /// The latest cut.
     pub(super) cut: u64,
-    /// The shards of the changes after the cut.
+    /// The shards of the changes after the cut, except those whose commands are known to have finished.
     pub(super) touched: FixedBitSet,
     pub(super) scan: Option<Scan>,
     /// The reason for the last scan.

@@ -15,18 +15,12 @@ use base::Millis;
 use base::clock::monotonic_us;
 use engine::{CommandError, Node};
 use keyspace::{Keyspace, Residence};
-use smallvec::SmallVec;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-/// The number of shards that an event loop locks for a cut. A worker thread makes a wider one.
-const CUT_SHARDS_MAX: usize = 16;
 /// The work of applying one byte of the queue, for a [`Clock`].
 const WORK_PER_BYTE: usize = 2;
 /// The size of the changes that a scan queues before they are applied. A query may have to wait for that.
 pub(crate) const SCAN_BATCH_BYTES: usize = 64 << 10;
-/// How often a query checks whether a script has finished.
-const SCRIPT_POLL: Duration = Duration::from_millis(1);
 
 /// What a query needs from an index.
 #[derive(Clone, Copy, Debug, Default)]
@@ -243,54 +237,6 @@ impl Index {
             is_partial: !is_complete && complete_fields.is_none_or(|fields| fields < needs.fields),
             complete_fields: complete_fields.filter(|_| !is_complete),
         })
-    }
-
-    fn await_cut(&self, node: &Node, thread: Thread) -> Result<u64> {
-        loop {
-            if let Some(cut) = self.cut(node, thread) {
-                return Ok(cut);
-            }
-            if let Some(busy) = node.scripts().long_scripts().refusal() {
-                return Err(busy.into());
-            }
-            if !matches!(thread, Thread::Worker | Thread::ShortWorker) {
-                return Err(Error::Busy);
-            }
-            std::thread::park_timeout(SCRIPT_POLL);
-        }
-    }
-
-    /// Makes a cut at the end of the queue. Fails if a script has unfinished changes there, or if the thread would have
-    /// to wait although it must not.
-    pub(super) fn cut(&self, node: &Node, thread: Thread) -> Option<u64> {
-        let (keyspace, reservations) = (node.data().keyspace(), node.data().reservations());
-        let queue = self.queue.lock();
-        if queue.cut == queue.end || thread == Thread::Transaction {
-            return Some(queue.end);
-        }
-        let touched: SmallVec<[u16; CUT_SHARDS_MAX]> =
-            queue.touched.ones().map(|shard| shard as u16).collect();
-        drop(queue);
-        let cut_if = |is_idle: &dyn Fn(u16) -> bool| {
-            let mut queue = self.queue.lock();
-            let is_settled = queue
-                .touched
-                .ones()
-                .all(|shard| is_idle(shard as u16) && !reservations.holds(shard as u16));
-            is_settled.then(|| queue.cut_here())
-        };
-        // A command holds the locks of its shards until it has made all its changes.
-        let _locks: Vec<_> = match thread {
-            Thread::EventLoop if touched.len() > CUT_SHARDS_MAX => return None,
-            Thread::EventLoop => {
-                touched.iter().map(|&shard| keyspace.try_lock(shard)).collect::<Option<_>>()?
-            }
-            Thread::Batch => touched.iter().map(|&shard| keyspace.lock(shard)).collect(),
-            Thread::Worker | Thread::ShortWorker | Thread::Transaction => {
-                return keyspace.global_lock.pause(|| cut_if(&|_| true));
-            }
-        };
-        cut_if(&|shard| touched.binary_search(&shard).is_ok())
     }
 
     /// Applies the changes before `cut`.
