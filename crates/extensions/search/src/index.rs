@@ -20,6 +20,7 @@ pub(crate) mod dictionary;
 pub(crate) mod documents;
 mod images;
 pub(crate) mod integers;
+mod lexicon;
 pub(crate) mod maintenance;
 mod memory;
 pub(crate) mod numbers;

@@ -1,19 +1,15 @@
-//! A map from terms to posting lists. It is a hash table while it grows. A merge packs it into one sorted buffer:
-//!
-//! ```text
-//! list   size of the term, term, number of documents, postings
-//! ```
+//! A map from terms to posting lists. It is a hash table while it grows. A merge packs the terms into a [`Lexicon`], and
+//! the lists into one buffer.
 
-use super::integers::Integers;
+mod merge;
+
+use super::lexicon::Lexicon;
 use super::memory::capacity_bytes;
-use super::postings::DocId;
-use super::postings::{Builder, Class, PADDING, Packer, Postings, push_number, take_number};
+use super::postings::{Builder, Class, DocId, ListId, Postings};
 use super::strings::Interner;
+use crate::error::Result;
 use crate::text::pattern::{Match, Pattern};
 use ahash::AHashMap;
-
-/// The number of packed lists per entry of [`Dictionary::heads`].
-const LISTS_PER_HEAD: usize = 16;
 
 /// The distinct classes of a dictionary's postings.
 #[derive(Clone, Debug, Default)]
@@ -36,24 +32,16 @@ impl Classes {
     }
 }
 
-/// Either the growing or the packed lists are empty. A list is identified by its number.
+/// Either the growing or the packed lists are empty.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dictionary {
     terms: Interner,
     growing: Vec<Builder>,
     growing_bytes: usize,
+    lexicon: Lexicon,
     packed: Vec<u8>,
-    /// The start of each list in `packed`.
-    starts: Integers,
-    /// The [`head`] of every few packed terms, which saves most cache misses of a binary search.
-    heads: Vec<u64>,
     classes: Classes,
     postings: usize,
-}
-
-/// Returns the first 8 bytes of a term, as a number that has the order of the terms.
-fn head(term: &[u8]) -> u64 {
-    u64::from_be_bytes(std::array::from_fn(|at| term.get(at).copied().unwrap_or(0)))
 }
 
 impl Dictionary {
@@ -77,76 +65,51 @@ impl Dictionary {
 
     /// Returns the number of terms.
     pub(crate) fn len(&self) -> usize {
-        self.growing.len() + self.starts.len()
-    }
-
-    /// Returns the term of a packed list, and the bytes after it.
-    #[inline]
-    fn packed_term(&self, number: usize) -> (&[u8], &[u8]) {
-        let rest = &mut &self.packed[self.starts.get(number) as usize..];
-        let len = take_number(rest);
-        rest.split_at(len)
+        self.growing.len() + self.lexicon.len()
     }
 
     #[inline]
-    pub(crate) fn list(&self, number: usize) -> Postings<'_> {
-        let classes = &self.classes.all;
-        if let Some(Builder { bytes, len, .. }) = self.growing.get(number) {
+    pub(crate) fn list(&self, ListId { start, len }: ListId) -> Postings<'_> {
+        let is_packed = self.is_packed();
+        let bytes = if is_packed { &self.packed[start..] } else { &self.growing[start].bytes[..] };
+        Postings { len, bytes, classes: &self.classes.all, is_packed }
+    }
+
+    pub(crate) fn find(&self, term: &[u8]) -> Option<ListId> {
+        if self.is_packed() {
+            self.lexicon.find(term)
+        } else {
+            self.terms.find(term).map(|number| self.growing_list(number as usize))
+        }
+    }
+
+    /// Calls `visit` for each term that it compares with `pattern`, and passes the list if the term matches.
+    pub(crate) fn each_match(
+        &self,
+        pattern: &Pattern,
+        mut visit: impl FnMut(&[u8], Option<ListId>) -> Result<()>,
+    ) -> Result<()> {
+        for number in 0..self.growing.len() {
             let term = self.terms.strings.get(number);
-            return Postings { term, len: *len as usize, bytes, classes, is_packed: false };
+            visit(term, pattern.matches(term).then(|| self.growing_list(number)))?;
         }
-        let (term, mut bytes) = self.packed_term(number);
-        Postings { term, len: take_number(&mut bytes), bytes, classes, is_packed: true }
-    }
-
-    /// Returns the number of the list of `term`.
-    pub(crate) fn find(&self, term: &[u8]) -> Option<usize> {
-        if self.packed.is_empty() {
-            return self.terms.find(term).map(|number| number as usize);
-        }
-        Some(self.lower_bound(term)).filter(|&at| at < self.len() && self.packed_term(at).0 == term)
-    }
-
-    /// Returns the number of packed terms that precede `term`.
-    fn lower_bound(&self, term: &[u8]) -> usize {
-        let own = head(term);
-        let start = self.heads.partition_point(|&head| head < own).saturating_sub(1);
-        self.skip_while(start * LISTS_PER_HEAD, |other| other < term)
-    }
-
-    /// Returns the first packed term from `start` on that fails `holds`. Takes logarithmic time in the distance.
-    fn skip_while(&self, start: usize, holds: impl Fn(&[u8]) -> bool) -> usize {
-        let holds = |at: usize| at < self.len() && holds(self.packed_term(at).0);
-        let (mut low, mut step) = (start, LISTS_PER_HEAD);
-        while holds(low + step - 1) {
-            (low, step) = (low + step, 2 * step);
-        }
-        while step > 1 {
-            step /= 2;
-            low += if holds(low + step - 1) { step } else { 0 };
-        }
-        low
-    }
-
-    /// Iterates over the terms that it compares with `pattern`, and returns the number of each that matches.
-    pub(crate) fn matching(&self, pattern: &Pattern) -> impl Iterator<Item = Option<usize>> {
-        let (is_packed, prefix) = (!self.packed.is_empty(), pattern.prefix());
-        let mut next = if is_packed { self.lower_bound(prefix) } else { 0 };
-        std::iter::from_fn(move || {
-            let at = Some(next).filter(|&at| at < self.len())?;
-            let term = if is_packed { self.packed_term(at).0 } else { self.terms.strings.get(at) };
-            if is_packed && !term.starts_with(prefix) {
-                return None;
+        let prefix = pattern.prefix();
+        let mut cursor = self.lexicon.cursor(prefix);
+        while let Some(list) = cursor.advance() {
+            let term = cursor.term();
+            if !prefix.is_empty() && !term.starts_with(prefix) {
+                if term < prefix {
+                    continue;
+                }
+                break;
             }
             let result = pattern.compare(term);
-            next = match result {
-                Match::NoneWithPrefix(len) if is_packed => {
-                    self.skip_while(at + 1, |other| other.starts_with(&term[..len]))
-                }
-                _ => at + 1,
-            };
-            Some(matches!(result, Match::Yes(_)).then_some(at))
-        })
+            visit(term, matches!(result, Match::Yes(_)).then_some(list))?;
+            if let Match::NoneWithPrefix(len) = result {
+                cursor.skip_prefix(len);
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn postings(&self) -> usize {
@@ -157,76 +120,32 @@ impl Dictionary {
         let growing = self.terms.heap_bytes() + capacity_bytes(&self.growing) + self.growing_bytes;
         let classes = (self.classes.all.capacity() + 2 * self.classes.numbers.capacity())
             * size_of::<Class>();
-        let packed =
-            self.packed.capacity() + self.starts.heap_bytes() + capacity_bytes(&self.heads);
-        growing + classes + packed
+        growing + classes + self.lexicon.heap_bytes() + self.packed.capacity()
     }
 
-    /// Merges dictionaries. Each comes with the new numbers of its documents, which ascend over all of them. `lengths` are
-    /// those of the merged documents.
-    pub(super) fn merge(
-        sources: &[(&Dictionary, &[Option<DocId>])],
-        lengths: &Integers,
-    ) -> Dictionary {
-        let mut all = Vec::with_capacity(sources.iter().map(|(source, _)| source.len()).sum());
-        for (at, (source, _)) in sources.iter().enumerate() {
-            let entry = |number| (head(source.list(number).term), at as u32, number as u32);
-            all.extend((0..source.len()).map(entry));
-        }
-        let list = |&(_, source, number): &(u64, u32, u32)| {
-            sources[source as usize].0.list(number as usize)
-        };
-        let order = |one: &(u64, _, _), other: &(u64, _, _)| {
-            one.0.cmp(&other.0).then_with(|| list(one).term.cmp(list(other).term))
-        };
-        all.sort_by(order);
-        let (mut merged, mut packer) = (Dictionary::default(), Packer::default());
-        let mut classes: Vec<_> =
-            sources.iter().map(|(one, _)| vec![None; one.classes.all.len()]).collect();
-        for group in all.chunk_by(|one, other| order(one, other).is_eq()) {
-            for entry in group {
-                let ((source, numbers), classes) =
-                    (sources[entry.1 as usize], &mut classes[entry.1 as usize]);
-                packer.append(list(entry), numbers, |old| {
-                    let intern = || merged.classes.intern(source.classes.all[old as usize]);
-                    *classes[old as usize].get_or_insert_with(intern)
-                });
-            }
-            merged.pack(list(&group[0]).term, &mut packer, lengths);
-        }
-        merged.packed.extend(if merged.postings > 0 { &PADDING[..] } else { &[] });
-        merged.packed.shrink_to_fit();
-        merged.starts.shrink();
-        merged.heads.shrink_to_fit();
-        merged.classes.numbers = AHashMap::new();
-        merged
+    #[inline]
+    fn is_packed(&self) -> bool {
+        !self.packed.is_empty()
     }
 
-    fn pack(&mut self, term: &[u8], packer: &mut Packer, lengths: &Integers) {
-        if packer.len() > 0 {
-            self.heads.extend(self.len().is_multiple_of(LISTS_PER_HEAD).then(|| head(term)));
-            self.starts.push(self.packed.len() as u64);
-            self.postings += packer.len();
-            push_number(&mut self.packed, term.len());
-            self.packed.extend_from_slice(term);
-            push_number(&mut self.packed, packer.len());
-            packer.pack(&self.classes.all, lengths, &mut self.packed);
-        }
+    fn growing_list(&self, number: usize) -> ListId {
+        ListId { start: number, len: self.growing[number].len as usize }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::index::integers::Integers;
     use base::random::Random;
     use std::collections::BTreeMap;
 
     type Posting = (DocId, Class, Vec<u32>);
 
     fn read(dictionary: &Dictionary, term: &[u8]) -> Vec<Posting> {
-        let Some(number) = dictionary.find(term) else { return Vec::new() };
+        let Some(list) = dictionary.find(term) else { return Vec::new() };
         let (mut blocks, mut all, mut distances) =
-            (dictionary.list(number).blocks(), Vec::new(), Vec::new());
+            (dictionary.list(list).blocks(), Vec::new(), Vec::new());
         while let Some(summary) = blocks.advance() {
             blocks.decode();
             let count =
@@ -258,12 +177,26 @@ mod tests {
             let class = Class { mask, frequency, positions: distances.len() as u32 };
             let number = growing.intern(term.as_bytes());
             growing.push(number, document, class, &distances);
-            expected.entry(term.into()).or_default().push((document, class, distances));
+            // Like a stem, this term has the postings of one other term or of several.
+            let stem = format!("+{}", if rank % 4 == 0 { "all" } else { &term });
+            let number = growing.intern(stem.as_bytes());
+            growing.push(number, document, class, &distances);
+            for term in [term, stem] {
+                expected.entry(term.into()).or_default().push((document, class, distances.clone()));
+            }
         }
         let same: Vec<_> = (0..=DocId::MAX).map(Some).collect();
         let packed = Dictionary::merge(&[(&growing, &same)], &Integers::default());
-        let some: Vec<_> = same.iter().map(|one| one.filter(|one| one % 5 != 0)).collect();
-        let repacked = Dictionary::merge(&[(&packed, &some)], &Integers::default());
+        let some = |documents: std::ops::RangeInclusive<DocId>| -> Vec<_> {
+            let is_retained = |one: &DocId| one % 5 != 0 && documents.contains(one);
+            same.iter().map(|one| one.filter(is_retained)).collect()
+        };
+        let numbers = [0..=999, 1_000..=1_999, 2_000..=DocId::MAX].map(some);
+        let sources = [(&packed, &numbers[0][..]), (&growing, &numbers[1]), (&packed, &numbers[2])];
+        let repacked = Dictionary::merge(&sources, &Integers::default());
+        let is_shared =
+            |term: &&Vec<u8>| packed.find(term) == packed.find(&[b"+", &term[..]].concat());
+        assert!(expected.keys().filter(is_shared).count() > expected.len() / 4);
         for (term, mut postings) in expected {
             assert_eq!(
                 [read(&growing, &term), read(&packed, &term)],

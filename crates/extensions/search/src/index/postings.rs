@@ -43,13 +43,27 @@ pub(super) fn push_number(out: &mut impl Extend<u8>, number: usize) {
 
 #[inline]
 pub(super) fn take_number(bytes: &mut &[u8]) -> usize {
-    base::leb128::take(bytes) as usize
+    match **bytes {
+        [number @ ..0x80, ref rest @ ..] => {
+            *bytes = rest;
+            number.into()
+        }
+        _ => base::leb128::take(bytes) as usize,
+    }
 }
 
-/// A term and the documents that contain it.
+/// The address of a list in its dictionary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ListId {
+    /// The position of a packed list in bytes, or the number of a growing one.
+    pub(super) start: usize,
+    /// The number of documents, including deleted ones.
+    pub(crate) len: usize,
+}
+
+/// The documents that contain a term.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Postings<'a> {
-    pub(crate) term: &'a [u8],
     /// The number of documents, including deleted ones.
     pub(crate) len: usize,
     /// The list and, if it is packed, everything after it.

@@ -7,10 +7,11 @@ use super::{Kind, Node};
 use crate::arguments::Bytes;
 use crate::error::Result;
 use crate::index::contents::Position;
-use crate::index::postings::{Blocks, Postings, Summary};
+use crate::index::postings::{Blocks, ListId, Postings, Summary};
 use crate::schema::field::FieldMask;
 use crate::text::language::{self, is_derived};
 use crate::text::pattern::{Form, Pattern};
+use std::collections::BTreeMap;
 
 /// The length up to which the deleted documents of a posting list are counted, and not estimated.
 const EXACT_COUNT_MAX: usize = 256;
@@ -34,8 +35,7 @@ pub(super) struct Terms {
 struct List {
     part: u16,
     term: u32,
-    /// The number in the part's dictionary.
-    number: u32,
+    id: ListId,
 }
 
 impl Terms {
@@ -114,9 +114,9 @@ impl<'a> Matcher<'a> {
                 let Some(dictionary) = self.part(part).segment.dictionary(terms.field) else {
                     continue;
                 };
-                if let Some(number) = dictionary.find(word) {
-                    terms.postings += dictionary.list(number).len;
-                    terms.lists.push(List { part, term: 0, number: number as u32 });
+                if let Some(id) = dictionary.find(word) {
+                    terms.postings += id.len;
+                    terms.lists.push(List { part, term: 0, id });
                 }
             }
         }
@@ -130,31 +130,35 @@ impl<'a> Matcher<'a> {
         } else {
             1
         };
-        let mut found = Vec::new();
+        let mut found = BTreeMap::<Bytes, Vec<List>>::new();
+        let mut is_truncated = false;
         for part in self.view.part_numbers() {
             let Some(dictionary) = self.part(part).segment.dictionary(terms.field) else {
                 continue;
             };
-            for number in dictionary.matching(pattern) {
-                self.clock.spend(work)?;
-                let list = number.map(|number| (dictionary.list(number), number as u32));
-                let list = list.filter(|(list, _)| terms.field.is_some() || !is_derived(list.term));
-                found.extend(list.map(|(list, number)| (list.term, list.len, part, number)));
-            }
+            dictionary.each_match(pattern, |term, id| {
+                let Some(id) = id.filter(|_| terms.field.is_some() || !is_derived(term)) else {
+                    return self.clock.spend(work);
+                };
+                let list = List { part, term: 0, id };
+                if let Some(lists) = found.get_mut(term) {
+                    lists.push(list);
+                } else {
+                    found.insert(term.to_vec(), vec![list]);
+                }
+                if found.len() > count {
+                    found.pop_last();
+                    is_truncated = true;
+                }
+                self.clock.spend(work + 16)
+            })?;
         }
-        self.clock.spend(16 * found.len())?;
-        found.sort_by_key(|one| one.0);
-        let mut groups = found.chunk_by(|one, other| one.0 == other.0);
-        for (group, term) in groups.by_ref().take(count).zip(0..) {
-            terms.factors.push((group[0].0.to_vec(), 0.0));
-            terms.postings += group.iter().map(|one| one.1).sum::<usize>();
-            terms.lists.extend(group.iter().map(|&(_, _, part, number)| List {
-                part,
-                term,
-                number,
-            }));
+        for ((text, lists), term) in found.into_iter().zip(0..) {
+            terms.factors.push((text, 0.0));
+            terms.postings += lists.iter().map(|list| list.id.len).sum::<usize>();
+            terms.lists.extend(lists.into_iter().map(|list| List { term, ..list }));
         }
-        Ok(groups.next().is_some())
+        Ok(is_truncated)
     }
 
     /// Sets the factor of each term. If the user may not read some documents, it must not reveal whether they contain the term.
@@ -162,7 +166,7 @@ impl<'a> Matcher<'a> {
         let (mut counts, anywhere) =
             (vec![0.0; terms.factors.len()], Terms::new(terms.field, FieldMask::MAX));
         for lists in terms.all() {
-            let (part, len) = (self.part(lists[0].part), self.list(terms, lists[0]).len);
+            let (part, len) = (self.part(lists[0].part), lists[0].id.len);
             let is_estimated =
                 lists.len() == 1 && (len > EXACT_COUNT_MAX || part.live() == part.len());
             counts[lists[0].term as usize] += if is_estimated && !self.scope.has_forbidden_keys() {
@@ -184,7 +188,7 @@ impl<'a> Matcher<'a> {
 
     fn list(&self, terms: &Terms, list: List) -> Postings<'a> {
         let segment = &self.part(list.part).segment;
-        segment.dictionary(terms.field).unwrap_or(&segment.words).list(list.number as usize)
+        segment.dictionary(terms.field).unwrap_or(&segment.words).list(list.id)
     }
 
     pub(super) fn term_matches(
