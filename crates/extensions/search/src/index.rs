@@ -33,6 +33,7 @@ pub(crate) mod scan;
 pub(crate) mod segment;
 mod strings;
 pub(crate) mod texts;
+mod trend;
 pub(crate) mod vectors;
 pub(crate) mod view;
 mod writer;

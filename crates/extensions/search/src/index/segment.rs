@@ -9,6 +9,7 @@ use super::numbers::Numbers;
 use super::postings::DocId;
 use super::strings::Strings;
 use super::texts::Texts;
+use super::trend::Trend;
 use fixedbitset::FixedBitSet;
 use geoshape::Shape;
 use keyspace::ObserverLoad;
@@ -56,7 +57,7 @@ pub(crate) struct Segment {
     pub(crate) is_packed: bool,
     /// Set once the segment has been replaced, which queries may still read.
     retired: OnceLock<Arc<Reclaimable>>,
-    slots: Integers,
+    slots: Trend,
     frequencies: Integers,
     /// The bits of each document's score.
     pub(crate) scores: Integers,
@@ -177,9 +178,8 @@ impl Segment {
             }
         }
         merged.keys.shrink();
-        for column in
-            [&mut merged.slots, &mut merged.lengths, &mut merged.frequencies, &mut merged.scores]
-        {
+        merged.slots.shrink();
+        for column in [&mut merged.lengths, &mut merged.frequencies, &mut merged.scores] {
             column.shrink();
         }
         let words: Vec<_> =
@@ -210,8 +210,9 @@ impl Segment {
 
     /// Returns the size of the keys and of the other properties of the documents.
     pub(crate) fn table_bytes(&self) -> usize {
-        let numbers = [&self.slots, &self.lengths, &self.frequencies, &self.scores];
+        let numbers = [&self.lengths, &self.frequencies, &self.scores];
         self.keys.heap_bytes()
+            + self.slots.heap_bytes()
             + self.payloads.heap_bytes()
             + numbers.map(Integers::heap_bytes).iter().sum::<usize>()
     }

@@ -1,6 +1,6 @@
 //! Numbered byte strings in one buffer.
 
-use super::integers::Integers;
+use super::trend::Trend;
 use hashbrown::HashTable;
 use std::sync::LazyLock;
 
@@ -13,7 +13,7 @@ pub(super) fn hash(text: &[u8]) -> u64 {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Strings {
     bytes: Vec<u8>,
-    ends: Integers,
+    ends: Trend,
 }
 
 impl Strings {
