@@ -31,6 +31,7 @@ pub(crate) mod router;
 mod saved_graph;
 pub(crate) mod scan;
 pub(crate) mod segment;
+mod slot_table;
 mod strings;
 pub(crate) mod texts;
 mod trend;

@@ -13,7 +13,7 @@ use hnsw::Pages;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const PAGE_BYTES: usize = 4 << 10;
+pub(super) const PAGE_BYTES: usize = 4 << 10;
 
 /// A document in one version of the contents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

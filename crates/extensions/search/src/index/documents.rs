@@ -1,13 +1,14 @@
 //! The table of documents, which only the writer of an index uses. A key retains its slot while it is rewritten, and while
 //! segments are merged. The keys themselves are in the segments.
 
-use super::contents::Contents;
-use super::memory::{capacity_bytes, reserve};
+use super::contents::{Contents, PAGE_BYTES};
+use super::memory::capacity_bytes;
 use super::record::Expiry;
+use super::slot_table::SlotTable;
 use super::strings::hash;
 use ahash::AHashMap;
 use base::Millis;
-use hashbrown::HashTable;
+use hnsw::Pages;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,14 +18,26 @@ pub(crate) type Key = Arc<[u8]>;
 /// The position of a document in the table.
 pub(crate) type Slot = u32;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Documents {
     /// The [`Record::fingerprint`](super::record::Record::fingerprint) of each slot.
-    pub(super) fingerprints: Vec<u64>,
+    fingerprints: Pages<u64>,
     free: Vec<Slot>,
-    by_key: HashTable<Slot>,
+    by_key: SlotTable,
     expiries: AHashMap<Slot, SmallVec<[Expiry; 1]>>,
     by_time: BTreeSet<(Expiry, Slot)>,
+}
+
+impl Default for Documents {
+    fn default() -> Documents {
+        Documents {
+            fingerprints: Pages::new(1, PAGE_BYTES),
+            free: Vec::new(),
+            by_key: SlotTable::default(),
+            expiries: AHashMap::new(),
+            by_time: BTreeSet::new(),
+        }
+    }
 }
 
 fn key_of(contents: &Contents, slot: Slot) -> &[u8] {
@@ -33,24 +46,34 @@ fn key_of(contents: &Contents, slot: Slot) -> &[u8] {
 
 impl Documents {
     pub(super) fn find(&self, contents: &Contents, key: &[u8]) -> Option<Slot> {
-        self.by_key.find(hash(key), |&slot| key_of(contents, slot) == key).copied()
+        self.by_key.find(hash(key), |slot| key_of(contents, slot) == key)
     }
 
     /// Adds a key that is not in the table. The caller then adds its document to `contents`.
     pub(super) fn insert(&mut self, contents: &Contents, key: &[u8]) -> Slot {
         let slot = self.free.pop().unwrap_or_else(|| {
-            reserve(&mut self.fingerprints, 1);
-            self.fingerprints.push(0);
-            self.fingerprints.len() as Slot - 1
+            self.fingerprints.push();
+            self.fingerprints.len() - 1
         });
-        self.by_key.insert_unique(hash(key), slot, |&slot| hash(key_of(contents, slot)));
+        self.by_key.insert(hash(key), slot, |slot| hash(key_of(contents, slot)));
         slot
     }
 
+    /// Continues the growth of the table of keys, which otherwise retains its former buckets until more keys are added.
+    pub(super) fn continue_growth(&mut self, contents: &Contents) {
+        self.by_key.step(|slot| hash(key_of(contents, slot)));
+    }
+
+    pub(super) fn fingerprint(&self, slot: Slot) -> u64 {
+        self.fingerprints.row(slot)[0]
+    }
+
+    pub(super) fn set_fingerprint(&mut self, slot: Slot, fingerprint: u64) {
+        self.fingerprints.row_mut(slot)[0] = fingerprint;
+    }
+
     pub(super) fn remove(&mut self, key: &[u8], slot: Slot) {
-        if let Ok(entry) = self.by_key.find_entry(hash(key), |&other| other == slot) {
-            entry.remove();
-        }
+        self.by_key.remove(hash(key), slot);
         self.set_expiries(slot, &[]);
         self.free.push(slot);
     }
@@ -82,7 +105,7 @@ impl Documents {
 
     pub(super) fn heap_bytes(&self) -> usize {
         const EXPIRY_BYTES: usize = 80;
-        let slots = capacity_bytes(&self.fingerprints) + capacity_bytes(&self.free);
-        slots + self.by_key.allocation_size() + self.by_time.len() * EXPIRY_BYTES
+        let slots = self.fingerprints.heap_bytes() + capacity_bytes(&self.free);
+        slots + self.by_key.heap_bytes() + self.by_time.len() * EXPIRY_BYTES
     }
 }

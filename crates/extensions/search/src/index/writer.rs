@@ -37,7 +37,7 @@ impl Writer {
     /// Replaces the document of `key` with `record`.
     pub(super) fn set(&mut self, key: &Key, record: &Record) {
         let (old, fingerprint) = (self.documents.find(&self.contents, key), record.fingerprint());
-        let is_same = |&slot: &Slot| self.documents.fingerprints[slot as usize] == fingerprint;
+        let is_same = |&slot: &Slot| self.documents.fingerprint(slot) == fingerprint;
         if let Some(slot) = old.filter(is_same).filter(|_| record.failure.is_none()) {
             return self.documents.set_expiries(slot, &record.expiries);
         }
@@ -51,10 +51,11 @@ impl Writer {
             }
         };
         if let Some(slot) = old {
+            self.documents.continue_growth(&self.contents);
             self.retire(slot);
         }
         let slot = old.unwrap_or_else(|| self.documents.insert(&self.contents, key));
-        self.documents.fingerprints[slot as usize] = fingerprint;
+        self.documents.set_fingerprint(slot, fingerprint);
         self.documents.set_expiries(slot, &record.expiries);
         self.append(key, slot, record, &values);
     }
