@@ -1,14 +1,18 @@
 //! The indexer thread. It maintains all indexes, and removes idle cursors and temporary indexes.
 //!
-//! A round visits only the indexes that have changed or have work left, so idle indexes cost nothing.
+//! A round visits only the indexes that have changed or have work left, so idle indexes cost nothing. A merge can take
+//! hundreds of milliseconds. It is interrupted to apply the queues of all indexes, which the next query would otherwise
+//! have to do.
 
 use crate::catalog::IndexName;
 use crate::index::maintenance::{Activity, advance_scans};
 use crate::state::{Indexes, State};
 use base::Millis;
+use base::clock::monotonic_us;
 use base::thread::OnPanic;
 use engine::Node;
 use engine::pipeline::InternalClient;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -19,6 +23,8 @@ use std::time::Duration;
 /// The pauses between rounds while keys are written, and while they are not. A query never waits for the next round.
 const WRITES_PAUSE: Duration = Duration::from_millis(5);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// The minimum time for which a merge runs without an interruption.
+const MERGE_SLICE_US: u64 = 5_000;
 /// How often a replica checks an expired index, which it must drop if it is promoted.
 const REPLICA_CHECK_INTERVAL: Millis = Millis(1_000);
 
@@ -53,6 +59,20 @@ pub(crate) fn start(node: &Arc<Node>) {
     }
 }
 
+/// Returns a function that does `work` if a merge has had its slice since the last time. The slice is at least as long as the
+/// work was, so that merges keep up with any rate of writes.
+pub(crate) fn interlude(now_us: impl Fn() -> u64, work: impl Fn()) -> impl Fn() {
+    let due_us = Cell::new(now_us() + MERGE_SLICE_US);
+    move || {
+        let start_us = now_us();
+        if start_us >= due_us.get() {
+            work();
+            let end_us = now_us();
+            due_us.set(end_us + end_us.saturating_sub(start_us).max(MERGE_SLICE_US));
+        }
+    }
+}
+
 impl Indexer {
     pub(crate) fn new() -> Indexer {
         Indexer {
@@ -79,6 +99,10 @@ impl Indexer {
         self.active.extend(self.wakeups.1.try_iter());
         let active = self.active.iter().filter_map(|name| indexes.all.get(name));
         _ = catch_unwind(AssertUnwindSafe(|| advance_scans(node, active)));
+        let interlude = interlude(monotonic_us, || {
+            let waiting = indexes.all.values().filter(|index| index.backlog_bytes() > 0);
+            waiting.for_each(|index| _ = index.catch_up(node));
+        });
         let mut busiest = Activity::Idle;
         self.active.retain(|name| {
             let Some(index) = indexes.all.get(name) else { return false };
@@ -86,7 +110,8 @@ impl Indexer {
             let (sender, name) = (self.wakeups.0.clone(), name.clone());
             index.set_waker(move || _ = sender.send(name));
             // Without this thread, writes to all indexes would wait forever.
-            let Ok(activity) = catch_unwind(AssertUnwindSafe(|| index.maintain(node))) else {
+            let Ok(activity) = catch_unwind(AssertUnwindSafe(|| index.maintain(node, &interlude)))
+            else {
                 return true;
             };
             busiest = busiest.max(activity);

@@ -44,7 +44,7 @@ fn index(node: &TestNode) -> Arc<Index> {
 fn maintain(node: &TestNode) {
     let round = |index| {
         advance_scans(node.node(), [&index].into_iter());
-        index.maintain(node.node())
+        index.maintain(node.node(), &|| ())
     };
     while round(index(node)) == Activity::Work {}
 }

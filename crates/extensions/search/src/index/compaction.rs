@@ -69,8 +69,9 @@ impl Merge {
         size.bytes() + self.segments().map(Segment::empty_bytes).max().unwrap_or(0)
     }
 
-    pub(super) fn build(&self) -> Segment {
-        Segment::merge(&self.live_sources().collect::<Vec<_>>())
+    /// Builds the merged segment, and calls `interlude` at short intervals.
+    pub(super) fn build(&self, interlude: &dyn Fn()) -> Segment {
+        Segment::merge(&self.live_sources().collect::<Vec<_>>(), interlude)
     }
 
     /// Omits the segments without documents, so that freeing them takes no memory.
@@ -230,6 +231,6 @@ mod tests {
         new.columns.iter_mut().for_each(|column| column.copies.push(0, Text::Absent));
         let old = (Arc::new(old), (0..10_000).map(Some).collect());
         let merge = Merge { parts: 0..2, sources: vec![old, (Arc::new(new), vec![Some(10_000)])] };
-        assert!(merge.build().heap_bytes() <= merge.bytes());
+        assert!(merge.build(&|| ()).heap_bytes() <= merge.bytes());
     }
 }

@@ -186,14 +186,14 @@ mod tests {
             }
         }
         let same: Vec<_> = (0..=DocId::MAX).map(Some).collect();
-        let packed = Dictionary::merge(&[(&growing, &same)], &Integers::default());
+        let packed = Dictionary::merge(&[(&growing, &same)], &Integers::default(), &|| ());
         let some = |documents: std::ops::RangeInclusive<DocId>| -> Vec<_> {
             let is_retained = |one: &DocId| one % 5 != 0 && documents.contains(one);
             same.iter().map(|one| one.filter(is_retained)).collect()
         };
         let numbers = [0..=999, 1_000..=1_999, 2_000..=DocId::MAX].map(some);
         let sources = [(&packed, &numbers[0][..]), (&growing, &numbers[1]), (&packed, &numbers[2])];
-        let repacked = Dictionary::merge(&sources, &Integers::default());
+        let repacked = Dictionary::merge(&sources, &Integers::default(), &|| ());
         let is_shared =
             |term: &&Vec<u8>| packed.find(term) == packed.find(&[b"+", &term[..]].concat());
         assert!(expected.keys().filter(is_shared).count() > expected.len() / 4);

@@ -44,7 +44,7 @@ pub(crate) fn build(node: &Node, indexes: &[&Arc<Index>]) {
         scan(node.data().keyspace(), ready(), BUILD_BATCH_BYTES, || false);
         for index in indexes {
             index.catch_up(node);
-            while index.merge_segments(node, Load::Scan) {}
+            while index.merge_segments(node, Load::Scan, &|| ()) {}
         }
     }
     for index in indexes {
@@ -62,7 +62,7 @@ pub(crate) fn advance_scans<'a>(node: &Node, indexes: impl Iterator<Item = &'a A
 
 impl Index {
     /// Applies the queue. Returns whether it had changes, or `None` if a script is halfway through some.
-    fn catch_up(&self, node: &Node) -> Option<bool> {
+    pub(crate) fn catch_up(&self, node: &Node) -> Option<bool> {
         let cut = self.cut(node, Thread::Worker)?;
         let has_changes = cut > self.applied.read().end;
         if has_changes {
@@ -72,7 +72,8 @@ impl Index {
     }
 
     /// Does a limited amount of each kind of work other than a scan. The caller must not be inside a request batch.
-    pub(crate) fn maintain(&self, node: &Node) -> Activity {
+    /// A merge cannot be limited, and instead calls `interlude` at short intervals.
+    pub(crate) fn maintain(&self, node: &Node, interlude: &dyn Fn()) -> Activity {
         let Some(has_changes) = self.catch_up(node) else { return Activity::Writes };
         let load = match self.scan_progress() {
             Some(_) if !self.is_scan_paused(node) => Load::Scan,
@@ -84,7 +85,9 @@ impl Index {
         // Near the limit, merges must keep up with the writes, whose new segments are several times larger.
         let is_short = !node.has_ample_room(node.background_bytes_max() / 8);
         let merges_max = if is_short { self.applied.read().writer.contents.parts.len() } else { 1 };
-        let merges = (0..merges_max).take_while(|_| self.merge_segments(node, load)).count();
+        let interlude = if is_short { &|| () } else { interlude };
+        let merges =
+            (0..merges_max).take_while(|_| self.merge_segments(node, load, interlude)).count();
         match (has_linked || merges > 0, load) {
             (true, _) | (_, Load::Scan) => Activity::Work,
             (false, Load::Writes) => Activity::Writes,
@@ -152,7 +155,7 @@ impl Index {
     }
 
     /// Performs one merge. Returns false if none is due, or the process has no memory for it yet.
-    fn merge_segments(&self, node: &Node, load: Load) -> bool {
+    fn merge_segments(&self, node: &Node, load: Load, interlude: &dyn Fn()) -> bool {
         let bytes_max = node.background_bytes_max().min(node.free_bytes().max(MERGE_BYTES_MIN));
         let is_due = self.applied.read().writer.contents.merge_candidate(load, bytes_max).is_some();
         let Some(merge) =
@@ -164,7 +167,7 @@ impl Index {
         let Some(_reservation) = node.reserve_for_background(bytes) else { return false };
         // The old segments exist next to the new one, until the last query has finished. That must not cause evictions.
         merge.segments().for_each(|segment| segment.retire(&self.load));
-        let segment = merge.build();
+        let segment = merge.build(interlude);
         self.applied.write().writer.install_merge(&merge, segment);
         drop(merge);
         self.publish(node, &self.applied.read());

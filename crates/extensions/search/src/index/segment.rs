@@ -73,7 +73,13 @@ impl Column {
         self.shapes.push((document, shape));
     }
 
-    fn merge(sources: &[Source<'_>], field: usize, lengths: &Integers) -> Column {
+    fn merge(
+        sources: &[Source<'_>],
+        field: usize,
+        lengths: &Integers,
+        interlude: &dyn Fn(),
+    ) -> Column {
+        interlude();
         let columns = || {
             sources
                 .iter()
@@ -81,7 +87,7 @@ impl Column {
         };
         let tags: Vec<_> = columns().map(|(column, numbers)| (&column.tags, numbers)).collect();
         let mut merged = Column {
-            tags: Dictionary::merge(&tags, lengths),
+            tags: Dictionary::merge(&tags, lengths, interlude),
             numbers: Numbers::merge(columns().map(|(column, numbers)| (&column.numbers, numbers))),
             stored: Texts::merge(columns().map(|(column, numbers)| (&column.stored, numbers))),
             copies: Texts::merge(columns().map(|(column, numbers)| (&column.copies, numbers))),
@@ -170,7 +176,8 @@ impl Segment {
         self.retired.get().map_or(0, |retired| retired.bytes())
     }
 
-    pub(super) fn merge(sources: &[Source<'_>]) -> Segment {
+    /// Merges segments, and calls `interlude` at short intervals.
+    pub(super) fn merge(sources: &[Source<'_>], interlude: &dyn Fn()) -> Segment {
         let mut merged = Segment { is_packed: true, ..Segment::default() };
         for (segment, numbers) in sources {
             for (old, _) in (0..=DocId::MAX).zip(*numbers).filter(|(_, new)| new.is_some()) {
@@ -185,9 +192,10 @@ impl Segment {
         let words: Vec<_> =
             sources.iter().map(|(segment, numbers)| (&segment.words, *numbers)).collect();
         let fields = sources.iter().map(|(segment, _)| segment.columns.len()).max().unwrap_or(0);
-        merged.words = Dictionary::merge(&words, &merged.lengths);
-        merged.columns =
-            (0..fields).map(|field| Column::merge(sources, field, &merged.lengths)).collect();
+        merged.words = Dictionary::merge(&words, &merged.lengths, interlude);
+        merged.columns = (0..fields)
+            .map(|field| Column::merge(sources, field, &merged.lengths, interlude))
+            .collect();
         merged.payloads =
             Texts::merge(sources.iter().map(|(segment, numbers)| (&segment.payloads, *numbers)));
         merged

@@ -10,6 +10,8 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
+/// The number of terms that are merged without a call of the interlude.
+const TERMS_PER_INTERLUDE: usize = 64;
 /// The size up to which a list is smaller than a reference to an equal one.
 const UNSHARED_BYTES_MAX: usize = 3;
 
@@ -35,10 +37,11 @@ struct Target {
 
 impl Dictionary {
     /// Merges dictionaries. Each comes with the new numbers of its documents, which ascend over all of them. `lengths` are
-    /// those of the merged documents.
+    /// those of the merged documents. `interlude` is called every few terms.
     pub(in crate::index) fn merge(
         sources: &[(&Dictionary, &[Option<DocId>])],
         lengths: &Integers,
+        interlude: &dyn Fn(),
     ) -> Dictionary {
         let mut target = Target::new(sources.iter().map(|(source, _)| source.len()).sum());
         let mut classes: Vec<_> =
@@ -47,7 +50,11 @@ impl Dictionary {
         let mut queue: BinaryHeap<_> =
             all.filter_map(|(number, source)| Source::open(number, source.0)).collect();
         let mut term = Vec::new();
-        while let Some(first) = queue.peek() {
+        for count in 0_usize.. {
+            let Some(first) = queue.peek() else { break };
+            if count.is_multiple_of(TERMS_PER_INTERLUDE) {
+                interlude();
+            }
             first.term().clone_into(&mut term);
             while let Some(mut source) = queue.peek_mut().filter(|source| source.term() == term) {
                 let (dictionary, numbers) = sources[source.number];
