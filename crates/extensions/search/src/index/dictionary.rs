@@ -148,11 +148,12 @@ mod tests {
             (dictionary.list(list).blocks(), Vec::new(), Vec::new());
         while let Some(summary) = blocks.advance() {
             blocks.decode();
-            let count =
-                (0..blocks.documents().len()).map(|at| blocks.class(at).positions as usize).sum();
+            let classes: Vec<Class> = blocks.classes().copied().collect();
+            let count = classes.iter().map(|class| class.positions as usize).sum();
             distances.extend(blocks.distances(0..count));
             for (at, &document) in blocks.documents().iter().enumerate() {
                 let class = *blocks.class(at);
+                assert_eq!(class, classes[at]);
                 assert!(document <= summary.last && class.frequency <= summary.frequency_max);
                 all.push((document, class, distances.drain(..class.positions as usize).collect()));
             }

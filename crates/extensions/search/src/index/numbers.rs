@@ -53,14 +53,20 @@ impl Numbers {
         self.first(document).into_iter().chain(others.map(|one| one.1))
     }
 
-    /// Returns whether `holds` is true for a value of `document`.
+    /// Returns those of `documents` that have a value for which `holds` is true.
     #[inline]
-    pub(crate) fn any(&self, document: DocId, holds: impl Fn(f64) -> bool) -> bool {
-        if self.others.is_empty() {
-            self.first(document).is_some_and(holds)
-        } else {
-            self.values(document).any(holds)
+    pub(crate) fn select(&self, documents: &[DocId], holds: impl Fn(f64) -> bool) -> Vec<DocId> {
+        if !self.others.is_empty() {
+            return documents.iter().copied().filter(|&one| self.values(one).any(&holds)).collect();
         }
+        let mut found = vec![0; documents.len()];
+        let mut len = 0;
+        self.codes.gather(documents, |at, code| {
+            found[len] = documents[at];
+            len += usize::from(Numbers::decode(code).is_some_and(&holds));
+        });
+        found.truncate(len);
+        found
     }
 
     /// Adds a value to the newest document.

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 pub(crate) type DocId = u16;
 
 /// The number of postings in every block but the last.
-const BLOCK_LEN: usize = 128;
+pub(crate) const BLOCK_LEN: usize = 128;
 /// The length from which a list has summaries.
 const SUMMARIZED_LEN_MIN: usize = 16;
 /// The zero bytes that must follow the last packed list, because bits are read in words.
@@ -98,8 +98,9 @@ pub(crate) struct Blocks<'a> {
     documents: [DocId; BLOCK_LEN],
     /// In a packed block, the bits per gap, per class and per distance. Its classes and distances are read on demand.
     widths: [usize; 3],
-    /// In a growing block, the classes and the distances.
+    /// The numbers of the classes. In a packed block, only [`Blocks::classes`] sets them.
     classes: [u32; BLOCK_LEN],
+    /// In a growing block, the distances.
     distances: Vec<u32>,
 }
 
@@ -130,6 +131,25 @@ fn bits_at(bytes: &[u8], start: usize) -> u64 {
 #[inline]
 fn number_at(bytes: &[u8], start: usize, width: usize) -> u32 {
     (bits_at(bytes, start) & ((1 << width) - 1)) as u32
+}
+
+/// Fills `numbers`, whose length is a multiple of 8, with the numbers of `width` bits from the bit `start` on.
+fn unpack(bytes: &[u8], start: usize, width: usize, numbers: &mut [u32]) {
+    /// The width up to which one word has 8 numbers.
+    const NARROW_MAX: usize = 7;
+    if width > NARROW_MAX {
+        for (at, number) in numbers.iter_mut().enumerate() {
+            *number = number_at(bytes, start + at * width, width);
+        }
+        return;
+    }
+    for (at, eight) in numbers.as_chunks_mut::<8>().0.iter_mut().enumerate() {
+        let mut word = bits_at(bytes, start + 8 * at * width);
+        for number in eight {
+            *number = word as u32 & ((1 << width) - 1);
+            word >>= width;
+        }
+    }
 }
 
 impl Blocks<'_> {
@@ -207,6 +227,21 @@ impl Blocks<'_> {
     #[inline]
     pub(crate) fn class(&self, at: usize) -> &Class {
         &self.rest.classes[self.class_number(at) as usize]
+    }
+
+    /// Iterates over the classes of the decoded block, which is several times faster than [`Blocks::class`] for each.
+    #[inline]
+    pub(crate) fn classes(&mut self) -> impl Iterator<Item = &Class> {
+        if self.rest.is_packed {
+            let [gap, class, _] = self.widths;
+            unpack(
+                self.body,
+                self.len * gap,
+                class,
+                &mut self.classes[..self.len.next_multiple_of(8)],
+            );
+        }
+        self.classes[..self.len].iter().map(|&number| &self.rest.classes[number as usize])
     }
 
     /// Iterates over a range of the distances between the positions in the decoded block. Each posting starts at position 0.

@@ -11,6 +11,7 @@ use crate::index::segment::Column;
 use fixedbitset::FixedBitSet;
 use geoshape::{Relation, Shape};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use values::geo;
 
 /// The work of computing the distance to a location, for a clock.
@@ -103,9 +104,12 @@ impl Matcher<'_> {
         let ranks = (tested > TESTED_MIN).then(|| filter.ranks(numbers)).flatten();
         let Some(ranks) = ranks.filter(|ranks| count(ranks) < tested) else {
             self.clock.spend(tested * work / 2)?;
-            let mut found = within.map_or_else(|| part.documents().collect(), <[DocId]>::to_vec);
-            found.retain(|&document| numbers.any(document, |value| filter.accepts(value)));
-            return Ok(found);
+            let documents = within.map_or_else(|| part.documents().collect(), Cow::Borrowed);
+            return Ok(match filter {
+                // A loop of its own needs no branch.
+                Filter::Range(range) => numbers.select(&documents, |value| range.contains(value)),
+                _ => numbers.select(&documents, |value| filter.accepts(value)),
+            });
         };
         self.clock.spend(count(&ranks) * work / 2 + part.len() / 512)?;
         let mut found = FixedBitSet::with_capacity(part.len());

@@ -3,7 +3,7 @@
 //! Each operator handles all documents of the segment in one call. An intersection evaluates its cheapest child first, and
 //! limits the others to the matches so far: posting lists then skip blocks, and columns test single documents.
 
-use super::hits::{Hits, Union, intersect};
+use super::hits::{Combination, Hits, Union, intersect};
 use super::plan::{Operation, Operator, Plan};
 use super::scorer::{Corpus, Scorer, hamming};
 use crate::arguments::Bytes;
@@ -384,8 +384,11 @@ impl<'a> Matcher<'a> {
         within: Within<'_>,
         scoring: Scoring,
     ) -> Result<Hits> {
-        let mut union =
-            if self.options.scorer == Scorer::DisMax { Union::new(f64::max) } else { Union::sum() };
+        let mut union = if self.options.scorer == Scorer::DisMax {
+            Union::new(Combination::Maximum)
+        } else {
+            Union::sum()
+        };
         let Scoring::Above(floor) = scoring else {
             for child in children {
                 union.push(self.evaluate(child, part, within, scoring)?);

@@ -15,7 +15,8 @@ use geoshape::{Relation, Shape};
 use std::sync::Arc;
 use values::geo;
 
-const WORK_PER_POSTING: usize = 5;
+/// The work of decoding, scoring and ranking one posting, for a clock.
+const WORK_PER_POSTING: usize = 2;
 
 #[derive(Debug)]
 pub(crate) struct Plan {

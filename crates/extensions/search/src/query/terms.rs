@@ -1,13 +1,13 @@
 //! The leaves of a plan that read posting lists: words, tags, and the patterns that stand for several.
 
-use super::hits::{Hits, Union, intersect};
+use super::hits::{Combination, Hits, Union, intersect};
 use super::matcher::{Hit, Matcher, Scoring, Within};
 use super::plan::Plan;
 use super::{Kind, Node};
 use crate::arguments::Bytes;
 use crate::error::Result;
 use crate::index::contents::Position;
-use crate::index::postings::{Blocks, ListId, Postings, Summary};
+use crate::index::postings::{BLOCK_LEN, Blocks, ListId, Postings, Summary};
 use crate::schema::field::FieldMask;
 use crate::text::language::{self, is_derived};
 use crate::text::pattern::{Form, Pattern};
@@ -198,7 +198,7 @@ impl<'a> Matcher<'a> {
         within: Within<'_>,
         scoring: Scoring,
     ) -> Result<Hits> {
-        let mut union = Union::new(f64::max);
+        let mut union = Union::new(Combination::Maximum);
         for lists in terms.of_part(part) {
             let mut hits = self.frequencies(terms, lists, within, scoring)?;
             self.score_frequencies(part, terms.factor(lists), &mut hits)?;
@@ -256,21 +256,28 @@ impl<'a> Matcher<'a> {
             hits.scores.reserve_exact(if is_scored { capacity } else { 0 });
             self.each_block(postings, within, is_useless, |blocks, within| {
                 blocks.decode();
-                let documents = blocks.documents();
-                let frequency = |at| f64::from(blocks.class(at).frequency);
                 if within.is_none() && !is_checked {
-                    hits.documents.extend_from_slice(documents);
-                    return hits
-                        .scores
-                        .extend((0..if is_scored { documents.len() } else { 0 }).map(frequency));
+                    hits.documents.extend_from_slice(blocks.documents());
+                    if is_scored {
+                        hits.scores
+                            .extend(blocks.classes().map(|class| f64::from(class.frequency)));
+                    }
+                    return;
                 }
-                intersect(documents, within.unwrap_or(documents), |at, _| {
+                let documents = blocks.documents();
+                let mut add = |at: usize| {
                     let position = Position { part, document: documents[at] };
                     if !is_checked || self.has_term(terms, blocks.class(at).mask, position) {
                         hits.documents.push(position.document);
-                        hits.scores.extend(is_scored.then(|| frequency(at)));
+                        if is_scored {
+                            hits.scores.push(blocks.class(at).frequency.into());
+                        }
                     }
-                });
+                };
+                match within {
+                    Some(within) => intersect(documents, within, |at, _| add(at)),
+                    None => (0..documents.len()).for_each(add),
+                }
             })?;
             union.push(hits);
         }
@@ -319,33 +326,32 @@ impl<'a> Matcher<'a> {
         documents: &[u16],
         out: &mut Vec<(u16, u32)>,
     ) -> Result<()> {
+        let is_checked = self.has_expired_fields(part) || terms.mask != FieldMask::MAX;
+        // The index of the first distance of each posting in the block, and of the end.
+        let mut starts = [0; BLOCK_LEN + 1];
+        let mut visit = |blocks: &mut Blocks<'_>, within: Within<'_>| {
+            blocks.decode();
+            let mut end = 0;
+            for (start, class) in starts[1..].iter_mut().zip(blocks.classes()) {
+                end += class.positions as usize;
+                *start = end;
+            }
+            intersect(blocks.documents(), within.unwrap_or_default(), |at, _| {
+                let document = blocks.documents()[at];
+                if is_checked
+                    && !self.has_term(terms, blocks.class(at).mask, Position { part, document })
+                {
+                    return;
+                }
+                let mut position = 0;
+                for distance in blocks.distances(starts[at]..starts[at + 1]) {
+                    position += distance;
+                    out.push((document, position));
+                }
+            });
+        };
         for &list in terms.of_part(part).flatten() {
-            self.each_block(
-                self.list(terms, list),
-                Some(documents),
-                |_| false,
-                |blocks, within| {
-                    blocks.decode();
-                    let (mut next, mut start) = (0, 0);
-                    intersect(blocks.documents(), within.unwrap_or_default(), |at, _| {
-                        start += (std::mem::replace(&mut next, at)..at)
-                            .map(|at| blocks.class(at).positions as usize)
-                            .sum::<usize>();
-                        let (class, document, mut position) =
-                            (blocks.class(at), blocks.documents()[at], 0);
-                        if self.has_term(terms, class.mask, Position { part, document }) {
-                            out.extend(
-                                blocks.distances(start..start + class.positions as usize).map(
-                                    |distance| {
-                                        position += distance;
-                                        (document, position)
-                                    },
-                                ),
-                            );
-                        }
-                    });
-                },
-            )?;
+            self.each_block(self.list(terms, list), Some(documents), |_| false, &mut visit)?;
         }
         Ok(())
     }
