@@ -53,10 +53,12 @@ fn prepare(client: &mut Client<TcpStream>) -> Vec<Vec<String>> {
     lines.map(|line| line.split(' ').map(str::to_owned).collect()).collect()
 }
 
-/// Runs `read` while another client writes. Returns whether that client never waited for half of its duration.
+/// Runs `read` while another client writes, and an administrator's command waits for exclusive access. Returns whether the
+/// writer never waited for half of the read's duration.
 fn serves_others(primary: &Server, read: &[String]) -> bool {
     let mut slow = primary.connect();
     let mut other = primary.connect();
+    let mut administrator = primary.connect();
     let began = clock::monotonic();
     slow.send(&request(&read.iter().map(String::as_str).collect::<Vec<_>>()));
     thread::scope(|scope| {
@@ -68,6 +70,7 @@ fn serves_others(primary: &Server, read: &[String]) -> bool {
         });
         let mut longest = base::Millis(0);
         while !reader.is_finished() {
+            administrator.send(&request(&["config", "set", "slowlog-max-len", "100"]));
             let sent = clock::monotonic();
             assert!(matches!(other.call(&["incr", "{b}other"]), Value::Integer(_)));
             longest = longest.max(clock::monotonic().since(sent));

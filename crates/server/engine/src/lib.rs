@@ -18,6 +18,7 @@ pub mod definitions;
 pub mod effects;
 pub mod error;
 pub mod event;
+mod exclusive;
 pub mod extension;
 pub mod extension_state;
 pub mod forwarding;

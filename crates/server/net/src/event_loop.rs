@@ -119,7 +119,6 @@ impl<'n> LoopState<'n> {
             handshakes: None,
             forwarder: None,
             deferred_mail: Vec::new(),
-            snapshots_checked_at: Millis(0),
             is_replaced: false,
         }
     }
@@ -179,8 +178,6 @@ struct LoopState<'n> {
     forwarder: Option<Box<Forwarder>>,
     /// The messages for connections whose slow command runs on another thread. Their slots are empty, but not free.
     deferred_mail: Vec<DeferredMail>,
-    /// The last time at which a save or rewrite could start.
-    snapshots_checked_at: Millis,
     /// A spare thread has taken the connections over, so this one must leave the event loop.
     is_replaced: bool,
 }

@@ -14,9 +14,9 @@ pub fn tick(node: &Arc<Node>) {
         // Shutdown does its own save, and waits for any that is in progress.
         return;
     }
-    // While a long script is running, both remain due.
+    // While a slow command or a long script is running, both remain due.
     if append_only::is_due(node, base::clock::monotonic())
-        && let Some(exclusive) = node.data().keyspace().global_lock.try_exclusive()
+        && let Some(exclusive) = node.exclusive_when_quick()
         && append_only::rewrite(node, &exclusive).is_err()
     {
         tracing::warn!(
@@ -24,7 +24,7 @@ pub fn tick(node: &Arc<Node>) {
         );
     }
     if is_save_due(node)
-        && let Some(exclusive) = node.data().keyspace().global_lock.try_exclusive()
+        && let Some(exclusive) = node.exclusive_when_quick()
         && snapshot::save_in_background(node, &exclusive).is_err()
     {
         tracing::warn!("Cannot start the automatic save: too many snapshots are in progress");

@@ -74,9 +74,16 @@ impl GlobalLock {
 
     /// Like [`GlobalLock::exclusive`], but returns `None` if the lock is reserved.
     pub fn try_exclusive(&self) -> Option<Exclusive<'_>> {
+        self.try_exclusive_unless(|| false)
+    }
+
+    /// Like [`GlobalLock::try_exclusive`], but reopens the lock and returns `None` if `stops_waiting` returns true while a
+    /// thread is inside.
+    pub fn try_exclusive_unless(&self, stops_waiting: impl Fn() -> bool) -> Option<Exclusive<'_>> {
         loop {
             if let Some(owner) = self.owner.try_lock() {
-                return Some(self.close(Some(owner)));
+                let exclusive = self.keep_out(Some(owner));
+                return self.await_readers(stops_waiting).then_some(exclusive);
             }
             if self.reserved.load(Ordering::Acquire) {
                 return None;
@@ -90,6 +97,16 @@ impl GlobalLock {
     /// Waits until every thread that is inside has left once, even if the lock is reserved.
     pub fn wait_for_readers(&self) {
         self.pause(|| ());
+    }
+
+    /// Returns whether a long-running script has reserved the lock.
+    pub fn is_reserved(&self) -> bool {
+        self.reserved.load(Ordering::Acquire)
+    }
+
+    /// Returns whether any thread is inside. That can change at any time.
+    pub fn has_readers(&self) -> bool {
+        self.slots.iter().any(|state| state.inside.load(Ordering::Relaxed))
     }
 
     /// Returns the threads that are inside. All others will see what the caller has stored before.
@@ -122,16 +139,31 @@ impl GlobalLock {
     }
 
     fn close<'a>(&'a self, owner: Option<MutexGuard<'a, ()>>) -> Exclusive<'a> {
+        let exclusive = self.keep_out(owner);
+        self.await_readers(|| false);
+        exclusive
+    }
+
+    /// Closes the lock. The guard grants access only after [`GlobalLock::await_readers`].
+    fn keep_out<'a>(&'a self, owner: Option<MutexGuard<'a, ()>>) -> Exclusive<'a> {
         let closing = self.closing.lock();
         self.closed.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
+        Exclusive { global_lock: self, _closing: closing, _owner: owner }
+    }
+
+    /// Returns true once no thread is inside the closed lock, or false as soon as `stops_waiting` returns true.
+    fn await_readers(&self, stops_waiting: impl Fn() -> bool) -> bool {
         for state in &self.slots {
             // No thread stays inside for longer than one request batch.
             while !spin_until(|| !state.inside.load(Ordering::Acquire)) {
+                if stops_waiting() {
+                    return false;
+                }
                 yield_now();
             }
         }
-        Exclusive { global_lock: self, _closing: closing, _owner: owner }
+        true
     }
 
     /// Waits until the lock is open. Spins briefly, then sleeps.

@@ -1,5 +1,6 @@
 //! Tracks the commands that have been running for long, on any thread.
 
+use crate::exclusive::ExclusiveWait;
 use base::Millis;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -22,6 +23,7 @@ pub struct SlowCommands {
     pub script: Activity,
     /// The thread that applies the replication stream.
     pub stream: Activity,
+    pub(crate) exclusive_wait: ExclusiveWait,
 }
 
 impl Activity {

@@ -13,7 +13,6 @@ use crate::connections::session::{Queue, Session, WatchedKeys};
 use crate::connections::tracking;
 use crate::connections::transaction;
 use crate::context::Outcome;
-use crate::data::reservations::ReservedBy;
 use crate::data::slots::named_in;
 use crate::error::CommandError;
 use crate::gates::{self, Verdict};
@@ -64,7 +63,7 @@ impl Worker<'_> {
             transaction::lock_plan(self.node, queue, session.watched.as_deref());
         let path = ExecutionPath::Transaction { follows_links };
         if all {
-            let ran = self.try_with_exclusive(|worker, exclusive| {
+            let ran = self.try_with_exclusive(self.changes_role(session, command), |worker, exclusive| {
                 // The node's state may have changed during the wait for the lock.
                 let refusal = match worker.check_admission(session, command, request) {
                     Verdict::Pass => worker.exec_refusal(session),
@@ -79,9 +78,7 @@ impl Worker<'_> {
                     .call(session, &mut locks, Some(exclusive), out)
                     .prepare_and_exec(path, command, request)
             });
-            return ran.unwrap_or_else(|| {
-                self.hold_back(ReservedBy::Script, session, command, request, out)
-            });
+            return ran.unwrap_or_else(|| self.await_exclusive(session, command, request, out));
         }
         let Some(mut locks) = LockSet::keys(keyspace, &mut shards) else { return Outcome::Parked };
         self.call(session, &mut locks, None, out).prepare_and_exec(path, command, request)

@@ -118,7 +118,7 @@ impl<'n> Worker<'n> {
     ) -> Option<T> {
         self.enter();
         let result = if is_exclusive {
-            self.try_with_exclusive(|worker, _| worker.may_log().then(action)).flatten()
+            self.try_with_exclusive(false, |worker, _| worker.may_log().then(action)).flatten()
         } else {
             self.may_log().then(action)
         };

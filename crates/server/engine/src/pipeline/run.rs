@@ -231,7 +231,7 @@ impl Worker<'_> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let ran = self.try_with_exclusive(|worker, exclusive| {
+        let ran = self.try_with_exclusive(self.changes_role(session, command), |worker, exclusive| {
             // The node's state may have changed during the wait for the lock.
             match worker.check_admission(session, command, request) {
                 Verdict::Pass => {}
@@ -247,7 +247,22 @@ impl Worker<'_> {
             }
             call.run_and_finish(command, request, None)
         });
-        ran.unwrap_or_else(|| self.hold_back(ReservedBy::Script, session, command, request, out))
+        ran.unwrap_or_else(|| self.await_exclusive(session, command, request, out))
+    }
+
+    /// Handles a command that has not got exclusive access, because of a long script or a slow command.
+    pub(super) fn await_exclusive(
+        &mut self,
+        session: &mut Session,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        if self.node.data().keyspace().global_lock.is_reserved() {
+            self.hold_back(ReservedBy::Script, session, command, request, out)
+        } else {
+            Outcome::Parked
+        }
     }
 }
 

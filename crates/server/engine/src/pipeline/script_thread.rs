@@ -127,7 +127,7 @@ impl<'n> Worker<'n> {
     }
 
     /// Returns whether `command`, or a queued command that it runs, changes the node's role.
-    fn changes_role(&self, session: &Session, command: &CommandEntry) -> bool {
+    pub(super) fn changes_role(&self, session: &Session, command: &CommandEntry) -> bool {
         let does = |command: &CommandEntry| command.flags.has(Flag::ChangesRole);
         let queued = session.queue.iter().flat_map(|queue| &queue.requests);
         let mut queued = queued.filter_map(|owned| self.node.table().resolve(owned.request()));

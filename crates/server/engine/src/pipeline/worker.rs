@@ -176,13 +176,19 @@ impl<'n> Worker<'n> {
         self.act_exclusively(exclusive, action)
     }
 
-    /// Like [`Worker::exclusive`], for a thread that must not block. Returns `None` while a long script runs.
+    /// Like [`Worker::exclusive`], for a thread that must not block. Returns `None` while a long script runs and, unless the
+    /// action `is_urgent`, while a slow command does.
     pub(super) fn try_with_exclusive<T>(
         &mut self,
+        is_urgent: bool,
         action: impl FnOnce(&mut Self, &Exclusive<'_>) -> T,
     ) -> Option<T> {
         self.leave();
-        let exclusive = self.node.data().keyspace().global_lock.try_exclusive();
+        let exclusive = if is_urgent {
+            self.node.data().keyspace().global_lock.try_exclusive()
+        } else {
+            self.node.exclusive_when_quick()
+        };
         let Some(exclusive) = exclusive else {
             self.reader_slot.enter();
             return None;

@@ -9,7 +9,6 @@ use super::absence::{DeferredMail, FinishedCommand};
 use super::batches::{execute, is_runnable};
 use super::spare::{Operation, Unmonitored};
 use crate::connection::{Connection, Suspension};
-use base::Millis;
 use engine::connections::mailbox::{Message, Push};
 use engine::connections::tracking::flag;
 use engine::context::Outcome;
@@ -20,8 +19,6 @@ use std::time::Duration;
 const DEFERRED_BYTES_MAX: usize = 32 << 20;
 /// After a slow command, its client waits for a tenth of its duration, up to this time.
 const HEAD_START_MAX: Duration = Duration::from_millis(6);
-/// How long slow commands postpone a save or rewrite, whose start would make all clients wait for them.
-const SNAPSHOT_DELAY_MAX: Millis = Millis(60_000);
 
 /// The result of consecutive requests of one connection.
 pub(super) struct Run {
@@ -158,19 +155,13 @@ impl LoopState<'_> {
     pub(super) fn start_snapshots(&mut self) {
         let threads = self.threads;
         let is_due = persist::is_snapshot_due(self.node);
-        let is_postponed = self.node.connections().loops().slow_commands().any_detached()
-            && self.now.since(self.snapshots_checked_at) < SNAPSHOT_DELAY_MAX;
-        if is_due && is_postponed {
-            return;
-        }
         let ticket = is_due.then(|| self.begin_operation(Operation::Snapshot));
         if ticket == Some(Err(Unmonitored::AllSparesBusy)) {
             return;
         }
         persist::tick(&threads.node);
-        match ticket.and_then(Result::ok).and_then(|ticket| self.end_operation(ticket)) {
-            Some(stall) => self.end_stall(stall, None),
-            None => self.snapshots_checked_at = self.now,
+        if let Some(stall) = ticket.and_then(Result::ok).and_then(|ticket| self.end_operation(ticket)) {
+            self.end_stall(stall, None);
         }
     }
 

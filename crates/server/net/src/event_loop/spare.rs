@@ -137,7 +137,6 @@ struct Handover {
     held_pushes: VecDeque<(Hold, super::barrier::Held)>,
     held_push_bytes: usize,
     deferred_mail: Vec<DeferredMail>,
-    snapshots_checked_at: Millis,
     /// The next iteration compares this time with its own, to detect a pause of the process.
     now: Millis,
 }
@@ -159,7 +158,6 @@ impl Handover {
         swap(&mut self.held_pushes, &mut state.held_pushes);
         swap(&mut self.held_push_bytes, &mut state.held_push_bytes);
         swap(&mut self.deferred_mail, &mut state.deferred_mail);
-        swap(&mut self.snapshots_checked_at, &mut state.snapshots_checked_at);
         swap(&mut self.now, &mut state.now);
     }
 }

@@ -64,9 +64,9 @@ impl Outbound<'_> {
             Dialect::Redis => rdb::Dialect::Redis,
             Dialect::Valkey => rdb::Dialect::Valkey,
         };
-        // Other replicas depend on this thread, so it does not wait for a script.
-        let Some(exclusive) = self.node.data().keyspace().global_lock.try_exclusive() else {
-            let text = "a long-running script is in progress".into();
+        // Other replicas depend on this thread, so it does not wait.
+        let Some(exclusive) = self.node.exclusive_when_quick() else {
+            let text = "a slow command or script is running".into();
             return self.machine.handle_snapshot_started(now, id, Err(text), RunId::zero());
         };
         engine::data::recovery::accept_unless_replicated(self.node, &exclusive);

@@ -200,7 +200,7 @@ impl Driver<'_> {
         if !self.has_pending_role {
             return;
         }
-        if let Some(exclusive) = self.shared.node.data().keyspace().global_lock.try_exclusive() {
+        if let Some(exclusive) = self.shared.exclusive_for_role() {
             self.shared.apply_role(&exclusive);
             self.has_pending_role = false;
         } else {

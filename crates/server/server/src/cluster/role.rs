@@ -93,9 +93,27 @@ impl Shared {
         }
     }
 
+    /// Acquires exclusive access for [`Shared::apply_role`], unless a long script runs. New routes alone also wait for slow
+    /// commands, because [`Shared::apply_routes`] covers them meanwhile.
+    pub(super) fn exclusive_for_role(&self) -> Option<Exclusive<'_>> {
+        let (node, machine) = (&self.node, self.machine.lock());
+        let role =
+            if machine.is_primary() { LocalRole::Primary } else { LocalRole::Replica(machine.followed()) };
+        let holds_writes = machine.holds_writes();
+        drop(machine);
+        let is_unchanged = node.check_actor(Actor::Cluster).is_ok()
+            && node.role().local() == role
+            && node.role().pause().is_failing_over() == holds_writes;
+        if is_unchanged {
+            node.exclusive_when_quick()
+        } else {
+            node.data().keyspace().global_lock.try_exclusive()
+        }
+    }
+
     /// Applies the desired role and routes as far as a long-running script allows. The bus thread applies the rest.
     pub(super) fn try_apply_role(&self) {
-        if let Some(exclusive) = self.node.data().keyspace().global_lock.try_exclusive() {
+        if let Some(exclusive) = self.exclusive_for_role() {
             self.apply_role(&exclusive);
         } else {
             self.apply_routes();

@@ -30,7 +30,7 @@ impl Node {
         self.data().reservations().note_open_slots(true);
         self.data().slots().set(&routes);
         drop(source);
-        if let Some(_exclusive) = self.data().keyspace().global_lock.try_exclusive() {
+        if let Some(_exclusive) = self.exclusive_when_quick() {
             let current = self.data().slots().routes();
             self.data().reservations().note_open_slots(!current.open.is_empty());
         }
@@ -42,9 +42,9 @@ impl Node {
         let (before, routes) = (self.data().slots().routes(), Arc::new(routes));
         if before != routes {
             self.data().slots().set(&routes);
-            self.data().reservations().note_open_slots(!routes.open.is_empty());
             self.notify_route_change(&before, &routes);
         }
+        self.data().reservations().note_open_slots(!routes.open.is_empty());
     }
 
     /// Notifies the clients that the new table affects.
