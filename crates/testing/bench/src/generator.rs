@@ -19,8 +19,8 @@ use std::time::Duration;
 use transport::tls::Connector;
 use transport::{Address, Socket};
 
-/// Latencies are clamped to this value.
-const LATENCY_MAX_US: usize = 1_000_000;
+/// Latencies below this value are counted in a histogram.
+const HISTOGRAM_US: usize = 1_000_000;
 /// The maximum sleep between two polls.
 const SLEEP_MAX_US: u64 = 100_000;
 /// The number of commands per batch when populating a server.
@@ -69,7 +69,10 @@ pub struct Generator {
     trailer: Vec<u8>,
     batch: Vec<u8>,
     replies: u64,
+    /// The number of batches with each latency, in microseconds.
     latencies: Vec<u32>,
+    /// The latencies beyond that histogram.
+    long_latencies: Vec<u64>,
 }
 
 impl Generator {
@@ -97,7 +100,8 @@ impl Generator {
             trailer: Vec::new(),
             batch: Vec::new(),
             replies: 0,
-            latencies: vec![0; LATENCY_MAX_US + 1],
+            latencies: vec![0; HISTOGRAM_US],
+            long_latencies: Vec::new(),
         })
     }
 
@@ -187,11 +191,22 @@ impl Generator {
     /// # Errors
     /// See [`Generator::run`].
     pub fn measure_latency(&mut self, span_ms: u64, rate: u64) -> Outcome<Sample> {
+        self.measure_latency_while(rate, |sent| sent * 1000 < rate * span_ms)
+    }
+
+    /// Like [`Generator::measure_latency`], while `sends_more` returns true for the number of batches sent.
+    ///
+    /// # Errors
+    /// See [`Generator::run`].
+    pub fn measure_latency_while(
+        &mut self,
+        rate: u64,
+        sends_more: impl Fn(u64) -> bool,
+    ) -> Outcome<Sample> {
         self.reset();
         // By default, the kernel ends a sleep up to 50 µs late.
         set_current_timer_slack(Some(NonZeroU64::MIN))?;
-        let elapsed_us =
-            self.run_paced_while(rate, Pause::Sleep, |sent| sent * 1000 < rate * span_ms);
+        let elapsed_us = self.run_paced_while(rate, Pause::Sleep, sends_more);
         set_current_timer_slack(None)?;
         Ok(self.sample(elapsed_us?, 0))
     }
@@ -251,6 +266,7 @@ impl Generator {
     pub fn reset(&mut self) {
         self.replies = 0;
         self.latencies.fill(0);
+        self.long_latencies.clear();
     }
 
     /// Returns the measurements since [`Generator::reset`].
@@ -259,17 +275,22 @@ impl Generator {
             operations: self.replies,
             elapsed_us,
             cpu_ns,
-            p50_us: self.percentile(50),
-            p99_us: self.percentile(99),
+            p50_us: self.latency_us(500),
+            p99_us: self.latency_us(990),
         }
     }
 
-    fn percentile(&self, percent: u64) -> u64 {
-        let all: u64 = self.latencies.iter().map(|&count| u64::from(count)).sum();
+    /// Returns the latency that `permille` thousandths of the batches have not exceeded.
+    pub fn latency_us(&self, permille: u64) -> u64 {
+        let mut long = self.long_latencies.clone();
+        long.sort_unstable();
+        let short = (0..).zip(self.latencies.iter().map(|&count| u64::from(count)));
+        let counts = short.chain(long.iter().map(|&us| (us, 1)));
+        let all: u64 = counts.clone().map(|(_, count)| count).sum();
         let mut seen = 0;
-        for (us, &count) in (0..).zip(&self.latencies) {
-            seen += u64::from(count);
-            if seen * 100 >= all * percent {
+        for (us, count) in counts {
+            seen += count;
+            if seen * 1000 >= all * permille {
                 return us;
             }
         }
@@ -295,7 +316,10 @@ impl Generator {
         self.replies += replies.count;
         if replies.is_complete {
             self.replies -= u64::from(!self.trailer.is_empty());
-            self.latencies[usize::try_from(replies.latency_us)?.min(LATENCY_MAX_US)] += 1;
+            match self.latencies.get_mut(usize::try_from(replies.latency_us)?) {
+                Some(count) => *count += 1,
+                None => self.long_latencies.push(replies.latency_us),
+            }
         }
         Ok(replies.is_complete.then_some(replies.at))
     }

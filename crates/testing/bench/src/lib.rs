@@ -126,12 +126,15 @@ const fn row(
     Benchmark { name, peers, plan, run, help }
 }
 
+/// The index of the second part of the production benchmark, which has its own block in the manual.
+const EVENTS: usize = 1;
 const REDIS_AND_VALKEY: &[Peer] = &[Peer::Redis8, Peer::Valkey9];
 
 /// All benchmarks, with their peers, rounds, milliseconds per measurement and keys. The first is the default.
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 14] = [
-    row("production", REDIS_AND_VALKEY, (5, 1000, 100_000), production::measure, "A primary and two replicas with an AOF (the default)"),
+const BENCHMARKS: [Benchmark; 15] = [
+    row("production", REDIS_AND_VALKEY, (5, 1000, 100_000), production::measure, "A primary and two replicas with an AOF (the default); without --only, also --events"),
+    row("events", REDIS_AND_VALKEY, (3, 3000, 2_000_000), production::pauses::measure, "Latency during snapshots, AOF rewrites, full syncs, expiry, eviction and KEYS, with --keys and 10 times as many"),
     row("memory", REDIS_AND_VALKEY, (1, 1000, 500_000), memory::measure, "Bytes per key for the data of applications and for each type, after a load and after an hour's worth of changes"),
     row("syncing", REDIS_AND_VALKEY, (3, 1500, 2_000_000), syncing::measure, "Full sync time and replication lag"),
     row("failovers", REDIS_AND_VALKEY, (5, 1000, 0), failovers::measure, "Write downtime of a cluster shard after its primary is killed or its host is lost"),
@@ -189,7 +192,7 @@ pub struct Arguments {
     /// Also measure the Redis-compatible server at this path
     #[arg(long, conflicts_with = "manual")]
     against: Option<String>,
-    /// With --production, also measure this other build of Redoubt; with --broad, compare only with it
+    /// With --production or --events, also measure this other build of Redoubt; with --broad, compare only with it
     #[arg(long, value_name = "PATH", conflicts_with = "manual")]
     baseline: Option<PathBuf>,
     /// Run the benchmarks of docs/benchmarks.md, and store their results there; with another size, in a copy
@@ -300,9 +303,10 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     if arguments.summarize {
         return manual::summarize(&workspace::root());
     }
-    ensure(baseline.is_none() || ["production", "broad"].contains(&selection.0.name), || {
-        "--baseline requires --production or --broad".to_owned()
-    })?;
+    ensure(
+        baseline.is_none() || ["production", "events", "broad"].contains(&selection.0.name),
+        || "--baseline requires --production, --events or --broad".to_owned(),
+    )?;
     if arguments.manual {
         // A misspelled name is reported before the build.
         manual::select(&only)?;
@@ -328,5 +332,8 @@ pub fn task(arguments: Arguments, argv: &[String]) -> Outcome {
     }
     let mut verdicts = Verdicts::default();
     selection.0.execute(&programs, &size, &only, &mut verdicts)?;
+    if selection.0.name == "production" && only.is_empty() {
+        BENCHMARKS[EVENTS].execute(&programs, &size, &only, &mut verdicts)?;
+    }
     verdicts.finish()
 }

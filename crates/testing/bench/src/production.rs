@@ -1,11 +1,13 @@
 //! `cargo xtask bench --production`: compares a primary and two replicas, each with an AOF, with the same group of
-//! Redis 8.8 and of Valkey 9.1.
+//! Redis 8.8 and of Valkey 9.1. Its second part measures the latency during background jobs ([`pauses`]).
 //!
 //! Nothing is pinned, and every server has its default threads. The groups take turns. Those that wait are idle instead
 //! of suspended, because a server reacts to having been paused.
 
 mod cases;
+mod events;
 mod group;
+pub(crate) mod pauses;
 mod results;
 
 pub(crate) use self::results::{MEAN, RATIOS};
@@ -26,8 +28,7 @@ use std::{fs, thread};
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
     let selected: Vec<_> = CASES.iter().filter(|case| is_selected(case.name, &with.only)).collect();
     ensure(!selected.is_empty(), || format!("--only {} matches no workload", with.only))?;
-    let labels = with.programs.iter().map(|(label, _)| label.as_str()).collect();
-    let mut results = Results { labels, rows: Vec::new() };
+    let mut results = Results { labels: with.labels(), rows: Vec::new() };
     for cases in selected.chunk_by(|one, next| one.setup == next.setup) {
         let mut groups = Vec::new();
         for &case in cases {

@@ -189,8 +189,8 @@ impl Server {
         Ok(self.threads.values().sum())
     }
 
-    /// Returns the server's CPU time in microseconds. Unlike [`Server::cpu_ns`], it includes short-lived threads, but its
-    /// resolution is 10 ms.
+    /// Returns the server's CPU time in microseconds. Unlike [`Server::cpu_ns`], it includes short-lived threads and
+    /// child processes, but its resolution is 10 ms.
     ///
     /// # Errors
     /// Returns an error if the server has exited.
@@ -200,13 +200,13 @@ impl Server {
     }
 }
 
-/// Returns the CPU time of the process `id` in microseconds, with a resolution of 10 ms.
+/// Returns the CPU time of the process `id` and its exited children in microseconds, with a resolution of 10 ms.
 ///
 /// # Errors
 /// Returns an error if the process has exited.
 pub fn process_cpu_us(id: u32) -> Outcome<u64> {
     let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
-    // The user and system times are the 12th and 13th fields after the name.
+    // The user and system times, and those of its exited children, start at the 12th field after the name.
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    Ok(fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()? * TICK_US)
+    Ok(fields.skip(11).take(4).map(str::parse::<u64>).sum::<Result<u64, _>>()? * TICK_US)
 }

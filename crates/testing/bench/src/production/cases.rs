@@ -8,6 +8,8 @@ use crate::{CONNECTIONS, Plan};
 pub(super) enum Setup {
     /// A primary and two replicas, each with an AOF.
     Replicated,
+    /// That group with automatic AOF rewrites.
+    Rewriting,
     /// That group at its memory limit, with an eviction policy.
     Cache,
     /// That group with mTLS for clients and replicas. Clients log in as an ACL user.
@@ -48,7 +50,14 @@ impl Case {
     pub(super) fn plan(&self, plan: Plan) -> Plan {
         // Peak throughput is a steady state, so a server gets time to spread the load over its threads.
         let extra_ms = if self.setup == Setup::Saturated { plan.window_ms } else { 0 };
-        Plan { keys: self.keys.unwrap_or(plan.keys), warm_ms: plan.warm_ms + extra_ms, ..plan }
+        // A measurement has to cover several rewrites.
+        let windows = if self.setup == Setup::Rewriting { 3 } else { 1 };
+        Plan {
+            keys: self.keys.unwrap_or(plan.keys),
+            warm_ms: plan.warm_ms + extra_ms,
+            window_ms: windows * plan.window_ms,
+            ..plan
+        }
     }
 }
 
@@ -60,6 +69,7 @@ const SET: &str = "SET key:{key} {bytes:100} EX 3600";
 const GET: &str = "GET key:{key}";
 const MIXED: &[(u64, &str)] = &[(5, GET), (5, SET)];
 const SET_CACHED: &str = "SET key:{key} {bytes:500}";
+const SET_PAGE: &str = "SET key:{key} {bytes:1024}";
 const QUEUE_JOB: &str = "EVALSHA {sha} 3 q:id q:wait q:events {bytes:100}";
 const SATURATING: Traffic =
     Traffic::Requests { connections: CONNECTIONS, pipeline: 16, rate: None };
@@ -114,6 +124,13 @@ pub(super) const CASES: &[Case] = &[
         traffic: clients(CONNECTIONS, 1, 1_000),
         keys: Some(1_000),
         ..NO_DATA
+    },
+    Case {
+        name: "SET of 1 KB with AOF rewrites",
+        setup: Setup::Rewriting,
+        data: SET_PAGE,
+        requests: &[(10, SET_PAGE)],
+        ..SESSIONS
     },
     Case {
         name: "Full cache with eviction",

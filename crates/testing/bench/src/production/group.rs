@@ -1,6 +1,7 @@
 //! The servers of one program in the production benchmark, and one round of measurements on them.
 
 use super::cases::{Case, Setup, Traffic};
+use super::events::await_rewrite;
 use super::results::Round;
 use crate::Plan;
 use crate::broad::notation::{template, templates};
@@ -24,6 +25,7 @@ const LOGIN: &str = "AUTH app secret";
 
 /// A primary and its replicas.
 pub(super) struct Group {
+    setup: Setup,
     primary: Server,
     replicas: Vec<Server>,
     /// The SHA-1 of the current workload's script.
@@ -34,12 +36,13 @@ pub(super) struct Group {
 fn settings(setup: Setup, bus_port: u16) -> Vec<String> {
     let specific: &[&str] = match setup {
         Setup::Saturated => return vec!["appendonly no".to_owned()],
+        Setup::Rewriting => return vec!["appendonly yes".to_owned()],
         Setup::Replicated => &[],
         Setup::Cache => &["maxmemory 32mb", "maxmemory-policy allkeys-lru"],
         Setup::Tls => &["tls-replication yes", USER],
         Setup::Cluster => &["cluster-enabled yes", &format!("cluster-port {bus_port}")],
     };
-    // A rewrite would run during another group's turn, and that of Redis in a process whose CPU time is not counted.
+    // A rewrite would fall into only some of the short measurements.
     let common = ["appendonly yes", "auto-aof-rewrite-percentage 0"];
     common.iter().chain(specific).map(|&line| line.to_owned()).collect()
 }
@@ -76,13 +79,10 @@ impl Group {
             let node = replica.node();
             node.linked()?;
             // After a full sync, a replica rewrites its AOF.
-            wait::until("a replica's AOF", READY_MS, || {
-                let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
-                fields.iter().all(|field| node.info("persistence", field) == "0").then_some(())
-            })?;
+            await_rewrite(node)?;
         }
         wait::retry("the primary to accept writes", || primary.node().query(&["DEL", "key"]))?;
-        Ok(Group { primary, replicas, sha: String::new() })
+        Ok(Group { setup, primary, replicas, sha: String::new() })
     }
 
     /// Replaces the data with that of `case`, and loads its script.
@@ -170,8 +170,16 @@ impl Group {
     /// Waits for the replicas to catch up, and returns the CPU time of the primary and that of all servers.
     fn cpu_ns(&mut self) -> Outcome<[u64; 2]> {
         self.catch_up()?;
-        let primary_ns = self.primary.cpu_ns()?;
-        let replicas_ns = self.replicas.iter_mut().map(Server::cpu_ns).sum::<Outcome<u64>>()?;
+        let cpu_ns = |server: &mut Server| match self.setup {
+            // A rewrite runs in a child process or a short-lived thread.
+            Setup::Rewriting => {
+                await_rewrite(server.node())?;
+                Ok(server.process_cpu_us()? * 1000)
+            }
+            _ => server.cpu_ns(),
+        };
+        let primary_ns = cpu_ns(&mut self.primary)?;
+        let replicas_ns = self.replicas.iter_mut().map(cpu_ns).sum::<Outcome<u64>>()?;
         Ok([primary_ns, primary_ns + replicas_ns])
     }
 
@@ -190,12 +198,14 @@ impl Group {
     /// Waits until all writes are replicated and on disk, so that they do not slow down the next group.
     fn settle(&mut self) -> Outcome {
         self.catch_up()?;
-        for server in self.replicas.iter_mut().chain([&mut self.primary]) {
-            // A server without an AOF has no such directory, and a server may delete an old file at any time.
-            let entries = fs::read_dir(server.node().directory.join("appendonlydir"));
-            let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
-            paths.flat_map(File::open).try_for_each(|file| file.sync_data())?;
-        }
-        Ok(())
+        self.replicas.iter_mut().chain([&mut self.primary]).try_for_each(sync_files)
     }
+}
+
+/// Writes the AOF of `server` to the disk.
+pub(super) fn sync_files(server: &mut Server) -> Outcome {
+    // A server without an AOF has no such directory, and a server may delete an old file at any time.
+    let entries = fs::read_dir(server.node().directory.join("appendonlydir"));
+    let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
+    Ok(paths.flat_map(File::open).try_for_each(|file| file.sync_data())?)
 }

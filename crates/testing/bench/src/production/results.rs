@@ -13,8 +13,8 @@ pub(crate) const RATIOS: &str = "Ratio to the better peer";
 /// The name of the first row of that table.
 pub(crate) const MEAN: &str = "**Geometric mean**";
 /// The targets for the primary's CPU time, relative to the best peer.
-const MEAN_RATIO_MAX: f64 = 0.75;
-const WORST_RATIO_MAX: f64 = 1.0;
+const MEAN_RATIO_MAX: f64 = 0.7;
+const WORST_RATIO_MAX: f64 = 0.95;
 /// The target for the time per write of a single client, relative to the best peer.
 const SINGLE_CLIENT_RATIO_MAX: f64 = 0.95;
 /// The target for the throughput of `BullMQ`, relative to the best peer.
@@ -78,9 +78,10 @@ pub(super) struct Row {
 }
 
 impl Row {
-    fn median(&self, program: usize, metric: &Metric) -> Option<f64> {
-        let values: Option<Vec<f64>> = self.rounds[program].iter().map(metric.value).collect();
-        Some(median(&values?))
+    /// Returns the median of each program.
+    fn medians(&self, metric: &Metric) -> Vec<Option<f64>> {
+        let values = |rounds: &[Round]| rounds.iter().map(metric.value).collect::<Option<Vec<_>>>();
+        self.rounds.iter().map(|rounds| Some(median(&values(rounds)?))).collect()
     }
 }
 
@@ -137,9 +138,7 @@ impl Results<'_> {
             text.push('\n');
             text += &table_header(&format!("{}, {}", metric.name, metric.unit), &self.labels);
             for row in &self.rows {
-                let values: Vec<_> =
-                    (0..self.labels.len()).map(|at| row.median(at, metric)).collect();
-                line(&mut text, row.case.name, &values, metric.decimals);
+                line(&mut text, row.case.name, &row.medians(metric), metric.decimals);
             }
         }
         text
@@ -151,10 +150,7 @@ impl Results<'_> {
 
     /// Returns the value of `program` relative to that of the peer with the best value.
     fn ratio(&self, row: &Row, program: usize, metric: &Metric) -> Option<f64> {
-        let peers =
-            (0..self.labels.len()).filter(|&at| at != REDOUBT && Some(at) != self.baseline());
-        let best = peers.filter_map(|peer| row.median(peer, metric)).reduce(metric.best)?;
-        Some(row.median(program, metric)? / best)
+        best_peer_ratio(&self.labels, &row.medians(metric), program, metric.best)
     }
 
     /// Returns the ratios of the workloads that have replicas.
@@ -169,8 +165,19 @@ impl Results<'_> {
     }
 }
 
+/// Returns the value of `program` relative to the `best` value of a peer. `values` and `labels` have an entry per program.
+pub(super) fn best_peer_ratio(
+    labels: &[&str],
+    values: &[Option<f64>],
+    program: usize,
+    best: fn(f64, f64) -> f64,
+) -> Option<f64> {
+    let peers = (0..labels.len()).filter(|&at| at != REDOUBT && labels[at] != BASELINE_LABEL);
+    Some(values[program]? / peers.filter_map(|peer| values[peer]).reduce(best)?)
+}
+
 /// Appends a table row, unless it has no values.
-fn line(text: &mut String, name: &str, values: &[Option<f64>], decimals: usize) {
+pub(super) fn line(text: &mut String, name: &str, values: &[Option<f64>], decimals: usize) {
     if values.iter().any(Option::is_some) {
         let cell =
             |value: Option<f64>| value.map_or(String::new(), |value| format!("{value:.decimals$}"));
