@@ -6,12 +6,8 @@ from celery import Celery, chain, chord, group
 
 TIMEOUT_S = 60
 URL = f"redis://127.0.0.1:{os.environ['ENDPOINT_PORT']}/0"
-HASH_TAG = {"global_keyprefix": "{celery}"}
-HAS_CHORDS = "CHORDS" in os.environ
 
 app = Celery("celery_app", broker=URL, backend=URL)
-# kombu's transactions span several keys. The result backend has such commands only for chords.
-app.conf.update(broker_transport_options=HASH_TAG, result_backend_transport_options=HASH_TAG if HAS_CHORDS else {})
 
 
 @app.task(name="add")
@@ -33,8 +29,7 @@ def main() -> None:
     assert [result.get(TIMEOUT_S) for result in results] == list(numbers)
     assert group(add.s(number, 0) for number in numbers)().get(TIMEOUT_S) == list(numbers)
     assert chain(add.s(1, 2), add.s(3))().get(TIMEOUT_S) == 6
-    if HAS_CHORDS:
-        assert chord(add.s(number, 0) for number in numbers)(total.s()).get(TIMEOUT_S) == sum(numbers)
+    assert chord(add.s(number, 0) for number in numbers)(total.s()).get(TIMEOUT_S) == sum(numbers)
     assert len(app.control.ping(timeout=TIMEOUT_S, limit=1)) == 1
 
 

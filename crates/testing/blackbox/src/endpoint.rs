@@ -86,10 +86,16 @@ pub fn task(arguments: &Arguments) -> Outcome {
     verdicts.finish()
 }
 
-/// Starts a cluster whose first primary has an endpoint on `port`.
-fn start_cluster(program: &Program, directory: &Path, port: u16) -> Outcome<Deployment> {
-    let settings =
+/// Starts a cluster whose first primary has an endpoint on `port`. All nodes also have `extra_settings`.
+fn start_cluster(
+    program: &Program,
+    directory: &Path,
+    port: u16,
+    extra_settings: &[&str],
+) -> Outcome<Deployment> {
+    let mut settings =
         vec!["cluster-databases 16".to_owned(), format!("cluster-node-timeout {NODE_TIMEOUT_MS}")];
+    settings.extend(extra_settings.iter().copied().map(str::to_owned));
     let overrides = vec![(0, format!("endpoint-port {port}"))];
     Deployment::start(program, directory, &Options { settings, overrides, ..shards::options() })
 }
@@ -105,35 +111,30 @@ fn run_client(client: Command, log: &Path) -> Outcome<String> {
 /// Runs a client whose only argument is the port of the endpoint.
 fn on_cluster(client: Outcome<Command>, program: &Program, scratch: &Path) -> Outcome {
     let (mut client, port) = (client?, ports::free(1)?);
-    let _cluster = start_cluster(program, scratch, port)?;
+    let _cluster = start_cluster(program, scratch, port, &[])?;
     client.arg(port.to_string());
     run_client(client, &scratch.join("client.log")).map(drop)
 }
 
 fn celery(program: &Program, scratch: &Path) -> Outcome {
     let (python, port) = (workers::python()?, ports::free(1)?);
-    for has_chords in [false, true] {
-        let directory = scratch.join(if has_chords { "chords" } else { "tasks" });
-        let _cluster = start_cluster(program, &directory, port)?;
-        let command = |arguments: &[&str]| {
-            let mut command = Command::new(&python);
-            command.args(arguments).current_dir(clients::programs());
-            command
-                .env("ENDPOINT_PORT", port.to_string())
-                .envs(has_chords.then_some(("CHORDS", "1")));
-            command
-        };
-        let worker = command(&["-m", "celery", "--app=celery_app", "worker", "--concurrency=2"]);
-        let _worker = Process::start(worker, &directory.join("worker.log"))?;
-        run_client(command(&["celery_app.py"]), &directory.join("client.log"))?;
-    }
-    Ok(())
+    let _cluster =
+        start_cluster(program, scratch, port, &["cluster-initial-placement-rules celery"])?;
+    let command = |arguments: &[&str]| {
+        let mut command = Command::new(&python);
+        command.args(arguments).current_dir(clients::programs());
+        command.env("ENDPOINT_PORT", port.to_string());
+        command
+    };
+    let worker = command(&["-m", "celery", "--app=celery_app", "worker", "--concurrency=2"]);
+    let _worker = Process::start(worker, &scratch.join("worker.log"))?;
+    run_client(command(&["celery_app.py"]), &scratch.join("client.log")).map(drop)
 }
 
 /// Lets the client promote every replica. The first switchover demotes the node of the endpoint.
 fn rueidis(program: &Program, scratch: &Path) -> Outcome {
     let (mut client, port) = (clients::rueidis()?, ports::free(1)?);
-    let cluster = start_cluster(program, scratch, port)?;
+    let cluster = start_cluster(program, scratch, port, &[])?;
     client.arg(port.to_string());
     client.args(cluster.topology.shards.iter().map(|shard| shard[1].to_string()));
     run_client(client, &scratch.join("client.log")).map(drop)
@@ -166,7 +167,7 @@ fn redis_py(program: &Program, protocol: &str) -> Outcome {
         client.arg(&scratch).current_dir(&source);
         run_client(client, &scratch.join(format!("{stage}.log")))
     };
-    let cluster = start_cluster(program, &scratch, REDIS_PY_PORT)?;
+    let cluster = start_cluster(program, &scratch, REDIS_PY_PORT, &[])?;
     run_stage("endpoint")?;
     drop(cluster);
     let _server = Node::server(program, &scratch.join("single"), REDIS_PY_PORT, &[])?;
