@@ -1,4 +1,4 @@
-// Two Socket.IO servers that share the Redis adapter through Sentinel. `node socketio_broadcasts.js producer` broadcasts,
+// Two Socket.IO servers that share the Redis adapter. `node socketio_broadcasts.js producer` broadcasts,
 // and `node socketio_broadcasts.js worker` has the client that must receive every broadcast.
 // See ../README.md for the environment variables and the files that it writes.
 'use strict';
@@ -15,17 +15,18 @@ const { io: connect } = require('socket.io-client');
 
 const INTERVAL_MS = 20;
 
-const sentinels = process.env.SENTINELS.split(',').map((address) => {
+const sentinels = process.env.SENTINELS?.split(',').map((address) => {
   const [host, port] = address.split(':');
   return { host, port: Number(port) };
 });
+const connection = sentinels ? { name: 'mymaster', sentinels } : process.env.REDIS_URL;
 
 function record(name, line) {
   appendFileSync(join(process.env.JOURNAL, name), `${line}\n`);
 }
 
 function connectToPrimary() {
-  return new Redis({ name: 'mymaster', sentinels }).on('error', (error) => console.error(error));
+  return new Redis(connection).on('error', (error) => console.error(error));
 }
 
 function startServer(http) {

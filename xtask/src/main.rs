@@ -85,7 +85,7 @@ enum Task {
     Combined(combined::Arguments),
     /// Check the histories of lossless mode, or measure its failovers
     Lossless(lossless::Arguments),
-    /// Run job queue workers through switchovers and a rolling restart; none may exit or lose a job
+    /// Run job queue workers through switchovers and restarts; none may exit or lose a job
     Workers(workers::Arguments),
     /// Run real clients and the test suite of redis-py against the endpoint of a cluster
     Endpoint(endpoint::Arguments),

@@ -114,6 +114,8 @@ pub const LONG: &[Suite] = &[
     suite("workers", "workers --program SERVER"),
     suite("workers-migration", "workers --migration --program SERVER"),
     suite("workers-lossless", "workers --lossless --switchovers 4 --program SERVER"),
+    suite("workers-endpoint", "workers --endpoint --program SERVER"),
+    suite("workers-endpoint-lossless", "workers --endpoint --lossless --program SERVER"),
     suite("endpoint", "endpoint --program SERVER"),
     suite("endpoint-resp2", "endpoint --only redis-py --protocol 2 --program SERVER"),
     suite("partitions", "drill --partitions --program SERVER"),

@@ -5,10 +5,13 @@
 //! a new job, so that its worker is connected to the primary when the next one starts.
 //!
 //! With `--lossless`, the disks of both replicas stall for 5 s instead of the rolling restart. With `--migration`, the queues
-//! [move from Redis to Redoubt and back](migration) instead.
+//! [move from Redis to Redoubt and back](migration) instead. With `--endpoint`, more applications use the
+//! [endpoint of a cluster](endpoint).
 
 mod application;
+mod endpoint;
 mod migration;
+mod standalone;
 
 use application::{Application, Framework};
 use base::clock;
@@ -45,6 +48,13 @@ pub struct Arguments {
     /// Migrate the queues from Redis to Redoubt and back instead
     #[arg(long = "migration", conflicts_with = "is_lossless")]
     is_migration: bool,
+    /// Run applications with their standalone settings on a cluster, through a reshard, switchovers and SIGKILL
+    #[arg(long = "endpoint", conflicts_with_all = ["is_migration", "switchovers"])]
+    is_endpoint: bool,
+    /// Run only these applications on the endpoint
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "is_endpoint")]
+    #[arg(value_parser = standalone::ALL.map(|application| application.name))]
+    only: Vec<String>,
 }
 
 /// Runs the task from the command line.
@@ -52,10 +62,12 @@ pub struct Arguments {
 /// # Errors
 /// Returns an error if an argument is invalid or a check fails.
 pub fn task(arguments: Arguments) -> Outcome {
-    let Arguments { binary, switchovers, is_lossless, is_migration } = arguments;
+    let Arguments { binary, switchovers, is_lossless, is_migration, is_endpoint, only } = arguments;
     let mut verdicts = Verdicts::default();
     if is_migration {
         migration::run(&binary.resolve()?, &mut verdicts);
+    } else if is_endpoint {
+        endpoint::run(&binary.resolve()?, is_lossless, &only, &mut verdicts)?;
     } else {
         run(&binary.resolve()?, switchovers, is_lossless, &mut verdicts)?;
     }
@@ -80,14 +92,13 @@ pub fn run(
     let (group, last) =
         (start(program, &directory, &options)?, if is_lossless { "stall" } else { "roll" });
     group.watch_closely()?;
-    let verdict = |framework: Framework| {
-        format!("workers: {} survives {switchovers} switchovers and a {last}", framework.name())
-    };
+    let verdict =
+        |name: &str| format!("workers: {name} survives {switchovers} switchovers and a {last}");
     let mut applications = Vec::new();
     for framework in Framework::ALL {
         match Application::start(framework, &group, &scratch) {
             Ok(application) => applications.push(application),
-            Err(failure) => verdicts.outcome(&verdict(framework), Err(failure)),
+            Err(failure) => verdicts.outcome(&verdict(framework.name()), Err(failure)),
         }
     }
     let mut await_progress = |stage: &str| {
@@ -95,7 +106,7 @@ pub fn run(
             let Err(failure) = application.await_new_job().during(|| stage.to_owned()) else {
                 return true;
             };
-            verdicts.outcome(&verdict(application.framework), Err(failure));
+            verdicts.outcome(&verdict(application.name), Err(failure));
             false
         });
     };
@@ -110,7 +121,7 @@ pub fn run(
     await_progress(&format!("after the {last}"));
     applications.iter_mut().for_each(Application::stop_producer);
     for application in applications {
-        verdicts.outcome(&verdict(application.framework), application.finish());
+        verdicts.outcome(&verdict(application.name), application.finish());
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ pub mod promtool;
 pub mod redis;
 pub mod release;
 pub mod search;
+pub mod standalone;
 pub mod stores;
 pub mod twemproxy;
 pub mod valgrind;

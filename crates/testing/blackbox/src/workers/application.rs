@@ -1,5 +1,6 @@
 //! A running worker and its producer, observed through the files that they append to (`tests/README.md`).
 
+use base::clock;
 use harness::deployment::Deployment;
 use harness::failure::{During, Outcome, ensure};
 use harness::process::Process;
@@ -14,9 +15,14 @@ use std::process::Command;
 const PROGRESS_MS: u64 = 60_000;
 /// The timeout for the remaining jobs. Celery looks for unacknowledged messages only every 100 s.
 const DRAIN_MS: u64 = 150_000;
+/// The time after which a job that may be lost counts as lost.
+const STRAGGLERS_MS: u64 = 20_000;
 /// Error replies that must not reach an application during a switchover. redis-py rewords `READONLY`.
 const FORBIDDEN_ERRORS: [&str; 4] =
     ["UNBLOCKED", "READONLY", "read only replica", "is now a slave"];
+
+/// The files of the journal that contain the errors of an application.
+const LOGS: [&str; 3] = ["errors", "worker.log", "producer.log"];
 
 /// A job queue framework.
 #[derive(Clone, Copy, Debug)]
@@ -28,9 +34,25 @@ pub enum Framework {
     SocketIo,
 }
 
+/// The commands that start the two processes of an application.
+pub struct Launcher {
+    /// The interpreter or the executable.
+    pub program: PathBuf,
+    /// The arguments of the worker and of the producer, each separated by spaces.
+    pub arguments: [String; 2],
+    pub directory: PathBuf,
+    /// The environment variable with the address of the servers, and its value.
+    pub address: (&'static str, String),
+    pub first_job: u64,
+}
+
 /// A worker and a producer of one framework.
 pub struct Application {
-    pub framework: Framework,
+    pub name: &'static str,
+    launcher: Launcher,
+    /// Whether a worker that exits is started again, as by a process supervisor.
+    pub is_supervised: bool,
+    restarts: u32,
     worker: Process,
     producer: Process,
     journal: PathBuf,
@@ -74,6 +96,24 @@ impl Framework {
     }
 }
 
+impl Launcher {
+    fn start_worker(&self, journal: &Path) -> Outcome<Process> {
+        Process::start(self.command(&self.arguments[0], journal), &journal.join("worker.log"))
+    }
+
+    fn start_producer(&self, journal: &Path) -> Outcome<Process> {
+        Process::start(self.command(&self.arguments[1], journal), &journal.join("producer.log"))
+    }
+
+    fn command(&self, arguments: &str, journal: &Path) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(arguments.split(' ')).current_dir(&self.directory);
+        command.env(self.address.0, &self.address.1).env("JOURNAL", journal);
+        command.env("FIRST_JOB", self.first_job.to_string()).env("PYTHONPATH", workers::programs());
+        command
+    }
+}
+
 impl Application {
     /// Starts the worker and the producer, with a directory of their own in `scratch`.
     pub fn start(framework: Framework, group: &Deployment, scratch: &Path) -> Outcome<Application> {
@@ -87,18 +127,32 @@ impl Application {
         scratch: &Path,
         first_job: u64,
     ) -> Outcome<Application> {
-        let (interpreter, [worker, producer]) = framework.install()?;
-        let journal = scratch.join(framework.name().to_lowercase());
-        fs::create_dir_all(&journal)?;
-        let start = |arguments: &str, log: &str| {
-            let mut command = Command::new(&interpreter);
-            command.args(arguments.split(' ')).current_dir(workers::programs());
-            command.env("SENTINELS", group.sentinels()).env("JOURNAL", &journal);
-            command.env("FIRST_JOB", first_job.to_string());
-            Process::start(command, &journal.join(log))
+        let (program, arguments) = framework.install()?;
+        let launcher = Launcher {
+            program,
+            arguments: arguments.map(str::to_owned),
+            directory: workers::programs(),
+            address: ("SENTINELS", group.sentinels()),
+            first_job,
         };
-        let (worker, producer) = (start(worker, "worker.log")?, start(producer, "producer.log")?);
-        Ok(Application { framework, worker, producer, journal })
+        Application::launch(framework.name(), launcher, scratch)
+    }
+
+    /// Starts the processes of `launcher`, with the directory `name` in `scratch` as their journal.
+    pub fn launch(name: &'static str, launcher: Launcher, scratch: &Path) -> Outcome<Application> {
+        let journal = scratch.join(name.to_lowercase());
+        fs::create_dir_all(&journal)?;
+        let worker = launcher.start_worker(&journal)?;
+        let producer = launcher.start_producer(&journal)?;
+        Ok(Application {
+            name,
+            launcher,
+            is_supervised: false,
+            restarts: 0,
+            worker,
+            producer,
+            journal,
+        })
     }
 
     /// Waits until the worker has completed a job that was not enqueued yet when this was called.
@@ -113,8 +167,7 @@ impl Application {
     /// Waits until the target of a migration has refused the application.
     pub fn await_refusal(&mut self) -> Outcome {
         self.await_worker("a refusal", PROGRESS_MS, |application| {
-            let logs = ["errors", "worker.log", "producer.log"];
-            logs.iter().any(|name| application.read(name).contains("A migration is filling"))
+            LOGS.iter().any(|name| application.read(name).contains("A migration is filling"))
         })
     }
 
@@ -124,35 +177,68 @@ impl Application {
 
     /// Waits for all enqueued jobs. The producer is stopped.
     pub fn await_all_jobs(&mut self) -> Outcome {
+        let drained = self.await_jobs(0);
+        self.print_counts();
+        drained
+    }
+
+    /// Waits until at most `lost_max` of the jobs that are enqueued now have not run.
+    pub fn await_jobs(&mut self, lost_max: usize) -> Outcome {
         let accepted = self.jobs("accepted");
-        let drained = self.await_worker("the remaining jobs", DRAIN_MS, |application| {
-            accepted.is_subset(&application.jobs("completed"))
-        });
-        let completed = self.jobs("completed");
-        let lost: Vec<_> = accepted.difference(&completed).collect();
+        let missing = |application: &Application| &accepted - &application.jobs("completed");
+        self.await_worker("the remaining jobs", DRAIN_MS, |application| {
+            missing(application).len() <= lost_max
+        })
+        .during(|| format!("jobs {:?} have not run", missing(self)))
+    }
+
+    /// Waits up to [`STRAGGLERS_MS`] for jobs that may be lost, so that the counts do not include those that are only late.
+    pub fn await_stragglers(&mut self) -> Outcome {
+        let deadline_us = clock::monotonic_us() + STRAGGLERS_MS * 1000;
+        self.await_worker("the late jobs", DRAIN_MS, |application| {
+            application.jobs("accepted").is_subset(&application.jobs("completed"))
+                || clock::monotonic_us() > deadline_us
+        })
+    }
+
+    pub fn print_counts(&self) {
+        let (accepted, completed) = (self.jobs("accepted"), self.jobs("completed"));
         println!(
-            "  {}: {} jobs enqueued, {} lost, {} repeated, {} producer errors",
-            self.framework.name(),
+            "  {}: {} jobs enqueued, {} lost, {} repeated, {} errors, {} worker restarts",
+            self.name,
             accepted.len(),
-            lost.len(),
+            accepted.difference(&completed).count(),
             self.read("completed").lines().count().saturating_sub(completed.len()),
             self.read("errors").lines().count(),
+            self.restarts,
         );
-        drained.during(|| format!("jobs {lost:?} have not run"))
     }
 
     /// Like [`Application::await_all_jobs`], and checks the errors that the application has seen.
     pub fn finish(mut self) -> Outcome {
         self.await_all_jobs()?;
-        ["errors", "worker.log", "producer.log"].into_iter().try_for_each(|name| {
+        self.check_logs(&[])
+    }
+
+    /// Checks that the application has not caught any exception.
+    pub fn check_no_errors(&self) -> Outcome {
+        let (errors, path) = (self.read("errors"), self.journal.join("errors"));
+        let first = errors.lines().next();
+        ensure(first.is_none(), || format!("{} contains {first:?}", path.display()))
+    }
+
+    /// Checks that the logs contain neither [`FORBIDDEN_ERRORS`] nor `other_errors`.
+    pub fn check_logs(&self, other_errors: &[&str]) -> Outcome {
+        LOGS.into_iter().try_for_each(|name| {
             let text = self.read(name);
-            let error = FORBIDDEN_ERRORS.iter().find(|error| text.contains(**error));
+            let error =
+                FORBIDDEN_ERRORS.iter().chain(other_errors).find(|error| text.contains(**error));
             let path = self.journal.join(name);
             ensure(error.is_none(), || format!("{} contains {error:?}", path.display()))
         })
     }
 
-    /// Waits until `is_done`, and fails as soon as the worker exits.
+    /// Waits until `is_done`, and fails as soon as a worker without a supervisor exits.
     fn await_worker(
         &mut self,
         what: &str,
@@ -160,10 +246,17 @@ impl Application {
         is_done: impl Fn(&Application) -> bool,
     ) -> Outcome {
         let waited = wait::until(what, timeout_ms, || match self.worker.ended() {
+            Some(_) if self.is_supervised => self.restart_worker().err().map(Err),
             Some(status) => Some(ensure(false, || format!("the worker exited with {status}"))),
             None => is_done(self).then_some(Ok(())),
         });
         waited.and_then(|outcome| outcome).during(|| format!("logs in {}", self.journal.display()))
+    }
+
+    fn restart_worker(&mut self) -> Outcome {
+        self.worker = self.launcher.start_worker(&self.journal)?;
+        self.restarts += 1;
+        Ok(())
     }
 
     /// Returns the job numbers in a file of the journal.
