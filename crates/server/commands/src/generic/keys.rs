@@ -18,6 +18,8 @@ use std::time::Duration;
 
 /// The number of keys up to which matching them with their shards locked is faster than registering an observer.
 const LOCKED_KEYS_MAX: usize = 2_048;
+/// The length of the longest pattern for which that takes little time.
+const LOCKED_PATTERN_BYTES_MAX: usize = 64;
 /// The number of keys that are prefetched ahead of the scan, whose time is mostly that of cache misses.
 const PREFETCHED_KEYS: usize = 16;
 /// The number of buckets whose names are copied under one lock.
@@ -136,8 +138,10 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>, coverage: &Coverage) -> Comma
     cx.keys.release();
     let data = cx.node.data();
     let census = data.keyspace().census();
+    let is_slow =
+        census.of(db).keys > LOCKED_KEYS_MAX || filter.pattern.len() > LOCKED_PATTERN_BYTES_MAX;
     // No other client can write during a transaction or a script.
-    if cx.may_block() && census.of(db).keys > LOCKED_KEYS_MAX {
+    if cx.may_block() && is_slow {
         drop(census);
         return reply_observing(cx, filter);
     }
