@@ -68,6 +68,8 @@ pub enum Rank {
     Settings,
     /// Counters, the slow log and other records. No other code is called while these locks are held.
     Leaf,
+    /// The installed placement rules, which any code may need for the slot of a key.
+    Placement,
 }
 
 /// A mutual exclusion lock with a rank.

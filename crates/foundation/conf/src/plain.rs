@@ -148,6 +148,9 @@ pub enum ValueError {
         "not implemented ({0}): the setting protects data or access, so it cannot be ignored; remove it to continue without that protection"
     )]
     Unprotected(Part),
+    /// An invalid placement rule.
+    #[error(transparent)]
+    Placement(#[from] placement::RuleError),
     /// Any other violation, with its message.
     #[error("{0}")]
     Rule(&'static str),

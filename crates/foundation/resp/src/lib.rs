@@ -24,9 +24,11 @@ pub mod value;
 
 mod command;
 mod login;
+mod redirection;
 
 pub use command::{command, command_into};
 pub use login::is_no_password_error;
+pub use redirection::{PLACEMENT_ERROR, unwrap_redirection};
 pub use reply::{Protocol, Writer};
 pub use request::{Arguments, Limits, Parser, Progress, ProtocolError};
 pub use value::{DecodeError, Decoder, Value, decode};

@@ -24,6 +24,7 @@ pub mod lossless;
 pub mod member;
 mod progress;
 pub mod replication;
+pub mod rules;
 pub mod shard;
 pub mod slots;
 mod tls_options;

@@ -13,6 +13,7 @@ const MOVED: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
 
 /// Returns whether an error reports a slot as moved, migrating or unavailable, so that a retry may succeed.
 pub fn has_moved(error: &[u8]) -> bool {
+    let error = error.strip_prefix(resp::PLACEMENT_ERROR.as_bytes()).unwrap_or(error);
     MOVED.iter().any(|start| error.starts_with(start))
 }
 

@@ -89,7 +89,7 @@ impl Connection {
         while input.len() < bytes_max {
             input.extend(self.receive_raw(bytes_max - input.len())?);
             if let Some((reply, _)) = decoder.decode(&input).map_err(|error| error.to_string())? {
-                let error = reply.as_error().map(Cow::into_owned);
+                let error = reply.as_error().map(|text| resp::unwrap_redirection(&text).to_owned());
                 return error.map_or(Ok(Some(reply)), Err);
             }
         }
@@ -107,7 +107,7 @@ impl Connection {
         let reply = self.client.receive().map_err(|error| reason(&error));
         let reply = reply.inspect_err(|text| self.failed = Some(text.clone()))?;
         match reply.as_error() {
-            Some(text) => Err(text.into_owned()),
+            Some(text) => Err(resp::unwrap_redirection(&text).to_owned()),
             None => Ok(reply),
         }
     }

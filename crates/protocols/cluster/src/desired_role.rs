@@ -118,7 +118,7 @@ impl Cluster {
         self.nodes().filter_map(member).collect()
     }
 
-    fn server_address(&self, node: &Node) -> Option<HostPort> {
+    pub(crate) fn server_address(&self, node: &Node) -> Option<HostPort> {
         let (at, is_me) = (&node.address, node.id == self.myself.id);
         let ip = if is_me && at.ip.is_empty() { "127.0.0.1" } else { &at.ip };
         (!ip.is_empty()).then(|| HostPort::new(ip, at.port))
@@ -141,7 +141,9 @@ impl Cluster {
 
     fn routes(&self) -> Routes {
         let (is_down, held) = (!self.health_state.is_up(), self.held_slots());
-        let mut routes = Routes { held, is_down, ..Routes::default() };
+        let rules = self.rules().clone();
+        let previous_rules = self.placement.change.as_ref().map(|change| change.previous.clone());
+        let mut routes = Routes { held, is_down, rules, previous_rules, ..Routes::default() };
         let mut indexes: BTreeMap<NodeId, NodeIndex> = BTreeMap::new();
         for (index, peer) in (0..).zip(self.peers.values()) {
             indexes.insert(peer.id, index);

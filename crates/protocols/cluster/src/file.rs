@@ -8,20 +8,28 @@
 //! `left` lists slots whose local keys are stale. `granted` lists slots whose migration target has not yet confirmed or
 //! refused the grant. `peerGranted` lists such grants of other nodes, in the same form. `openVote <candidate>:<epoch>` is a
 //! vote in an election whose result is unknown. `onceLossless` lists slots that have belonged to another lossless shard.
-//! Redis ignores all five.
+//! `databases` is the number of databases, unless `cluster-databases` determines it. Redis ignores all six.
+//!
+//! Placement rules have lines of their own. Redis and earlier releases refuse them, because they would compute other slots:
+//!
+//!     placementRules <rule>...
+//!     previousPlacementRules <rule>...
 //!
 //! Since Redis 7.2, more fields can follow the host name: `,shard-id=<id>,nodename=<name>`. They are always read, but
 //! written only if they cannot be derived, so that older versions can still load the file. Redis 7.2 and later put the
 //! plaintext port into the address and add `tls-port`. Without such a field, the port is the TLS port if the bus is
 //! encrypted.
 
+use crate::databases::Databases;
 use crate::machine::Cluster;
 use crate::moves::{Grant, Move};
 use crate::node::{Health, Node, Role};
+use crate::rules::{Change, Placement};
 use crate::slots::{SLOTS, SlotSet};
 use crate::wire::Address;
 use base::random::Random;
 use base::{Millis, NodeId};
+use placement::{RuleError, Rules};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -57,6 +65,9 @@ pub enum LineError {
     /// This variable is the last word of its line.
     #[error("'{0}' has no value")]
     NoValue(String),
+    /// A placement rule is invalid.
+    #[error(transparent)]
+    Rules(#[from] RuleError),
     /// The file does not describe this node.
     #[error("no node has the \"myself\" flag")]
     NoSelf,
@@ -77,6 +88,8 @@ pub struct SavedConfig {
     pub(crate) once_lossless: SlotSet,
     pub(crate) grants: Vec<Grant>,
     pub(crate) peer_grants: Vec<Grant>,
+    pub(crate) placement: Placement,
+    pub(crate) databases: Databases,
     /// Whether the port in each address is the TLS port, if the file specifies that.
     is_tls_port_first: Option<bool>,
     /// A `client-ipv4` field held no address. Earlier releases stored the internal secret of Redis 8 there.
@@ -96,6 +109,8 @@ impl SavedConfig {
             once_lossless: SlotSet::default(),
             grants: Vec::new(),
             peer_grants: Vec::new(),
+            placement: Placement::default(),
+            databases: Databases::default(),
             is_tls_port_first: None,
             had_secret: false,
         }
@@ -141,6 +156,8 @@ impl SavedConfig {
             once_lossless: parser.once_lossless,
             grants: parser.grants,
             peer_grants: parser.peer_grants,
+            placement: parser.placement,
+            databases: parser.databases,
             is_tls_port_first: parser.is_tls_port_first,
             had_secret: parser.had_secret,
             myself,
@@ -165,6 +182,8 @@ struct FileParser {
     once_lossless: SlotSet,
     grants: Vec<Grant>,
     peer_grants: Vec<Grant>,
+    placement: Placement,
+    databases: Databases,
     is_tls_port_first: Option<bool>,
     had_secret: bool,
 }
@@ -173,9 +192,22 @@ impl FileParser {
     fn line(&mut self, line: &str, now: Millis) -> Result<(), LineError> {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { return Ok(()) };
-        if first == "vars" {
-            return self.variables(words);
+        let rules = || Rules::from_arguments(&words.clone().collect::<Vec<_>>());
+        match first {
+            "vars" => return self.variables(words),
+            "placementRules" => self.placement.rules = rules()?,
+            "previousPlacementRules" => self.placement.change = Some(Change::new(rules()?, now)),
+            _ => self.node(first, words, now)?,
         }
+        Ok(())
+    }
+
+    fn node(
+        &mut self,
+        first: &str,
+        mut words: SplitWhitespace<'_>,
+        now: Millis,
+    ) -> Result<(), LineError> {
         let id = NodeId::parse(first.as_bytes())
             .ok_or_else(|| LineError::Invalid("node ID", first.to_owned()))?;
         let mut next = |field| words.next().ok_or(LineError::Missing(field));
@@ -249,6 +281,7 @@ impl FileParser {
                     let candidate = NodeId::parse(candidate.as_bytes()).ok_or_else(invalid)?;
                     self.open_votes.insert(candidate, number(epoch)?);
                 }
+                "databases" => self.databases = Databases::new(number(value)?.try_into().ok()),
                 "left" => self.left = slot_list(value)?,
                 "onceLossless" => self.once_lossless = slot_list(value)?,
                 "granted" => self.grants.push(grant(value)?),
@@ -349,6 +382,9 @@ impl Cluster {
                 let _infallible = write!(text, " openVote {candidate}:{epoch}");
             }
         }
+        if let Some(count) = self.databases.implicit {
+            let _infallible = write!(text, " databases {count}");
+        }
         let list = |slots: &SlotSet| slots.to_string().replace(' ', ",");
         let left = self.left.without(&self.myself.slots);
         if !left.is_empty() {
@@ -363,6 +399,12 @@ impl Cluster {
             let _infallible = write!(text, " {variable} {name}:{target}:{above}:{}", list(&slots));
         }
         text.push('\n');
+        if !self.rules().is_empty() {
+            let _infallible = writeln!(text, "placementRules {}", self.rules());
+        }
+        if let Some(change) = &self.placement.change {
+            let _infallible = writeln!(text, "previousPlacementRules {}", change.previous);
+        }
         text
     }
 }

@@ -38,6 +38,7 @@ impl Cluster {
             marks: MessageFlags::EXTENSIONS
                 | MessageFlags::MOVES
                 | MessageFlags::BRIEF
+                | MessageFlags::RULES
                 | MessageFlags::CANDIDATE.when(self.can_win(self.learned))
                 | MessageFlags::FAST_FAILOVER.when(self.settings.fast_failover)
                 | MessageFlags::LEDGER_OWNS.when(self.is_ledger_settled())
@@ -117,6 +118,10 @@ impl Cluster {
         extensions.extend(self.versions_for(link));
         if self.links.get(&link).is_some_and(|link| link.is_redoubt) {
             extensions.extend(self.myself.history.clone().map(Extension::History));
+            extensions.extend(self.myself.overrides.map(Extension::Overrides));
+        }
+        if !self.rules().is_empty() {
+            extensions.push(Extension::Rules(self.rules().to_string()));
         }
         if knows_extensions {
             extensions.extend(self.forgotten_extensions(now));
@@ -199,6 +204,7 @@ impl Cluster {
         if !is_first {
             (peer.client_ips, peer.client_ports, peer.internal_secret) = Default::default();
             peer.zone.clear();
+            peer.overrides = None;
         }
         let mut forgotten = Vec::new();
         for extension in items {
@@ -213,7 +219,9 @@ impl Cluster {
                 Extension::ClientTlsPort(port) => peer.client_ports[1] = port,
                 Extension::Zone(zone) => peer.zone = zone,
                 Extension::Secret(secret) => peer.internal_secret = Some(secret),
-                Extension::Grant(_)
+                Extension::Overrides(digest) => peer.overrides = Some(digest),
+                Extension::Rules(_)
+                | Extension::Grant(_)
                 | Extension::Moves(_)
                 | Extension::Versions(_)
                 | Extension::History(_)

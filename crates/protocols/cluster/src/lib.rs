@@ -14,6 +14,7 @@ mod candidates;
 mod claims;
 mod command;
 mod confirmation;
+mod databases;
 mod describe;
 mod desired_role;
 mod dispute_state;
@@ -45,6 +46,7 @@ mod recovery;
 mod repair;
 mod restart;
 mod routes;
+mod rules;
 mod schedule;
 mod secret;
 mod settings;
@@ -76,6 +78,7 @@ pub use routes::{
     ClientFlags, CommandAccess, Endpoint, KeyPresence, Kind, NodeIndex, OpenSlot, Owner,
     PendingRoute, Redirect, Route, Routes, SLOT_COUNT,
 };
+pub use rules::RulesRefusal;
 pub use secret::InternalSecret;
 pub use settings::{Announced, EndpointKind, Facts, KeyCounts, Settings};
 pub use slots::{SLOTS, SlotSet};

@@ -10,6 +10,7 @@
 //! input's changes.
 
 use crate::action::{Action, Level, LinkId};
+use crate::databases::Databases;
 use crate::dispute_state::Disputes;
 use crate::election::Election;
 use crate::file::SavedConfig;
@@ -20,6 +21,7 @@ use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
 use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
 use crate::restart::RestartProtection;
+use crate::rules::Placement;
 use crate::schedule::Schedule;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
@@ -28,7 +30,7 @@ use crate::view::View;
 use crate::voted_epochs::VotedEpochs;
 use crate::wire::{Header, KINDS};
 use base::random::Random;
-use base::{Millis, NodeId};
+use base::{HostPort, Millis, NodeId};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -64,6 +66,8 @@ pub struct Cluster {
     pub(crate) facts: Facts,
     /// When `facts` was last updated.
     pub(crate) learned: Millis,
+    pub(crate) placement: Placement,
+    pub(crate) databases: Databases,
     /// This node.
     pub(crate) myself: Node,
     /// All other known nodes.
@@ -159,6 +163,12 @@ impl Cluster {
     ) -> Cluster {
         let is_new = saved.is_none();
         let mut saved = saved.unwrap_or_else(|| SavedConfig::new(&mut random));
+        if is_new {
+            saved.placement = Placement::new(settings.initial_rules.clone());
+            saved.databases = Databases::new(
+                Some(settings.initial_databases).filter(|_| !settings.has_databases),
+            );
+        }
         saved.order_ports(settings.is_encrypted);
         let mut cluster = Cluster {
             settings: Settings::default(),
@@ -167,6 +177,8 @@ impl Cluster {
             data_of: saved.myself.id,
             health_state: ClusterHealth::new(now, !saved.myself.slots.is_empty()),
             restart: RestartProtection::new(now, saved.myself.is_voter()),
+            placement: saved.placement,
+            databases: saved.databases,
             myself: saved.myself,
             peers: saved.peers,
             handshakes: BTreeMap::new(),
@@ -348,6 +360,23 @@ impl Cluster {
         self.finish();
     }
 
+    /// Sets the digest of the settings and users that were changed through the endpoint, which the heartbeats announce.
+    pub fn announce_overrides(&mut self, digest: u64) {
+        self.myself.overrides = Some(digest);
+    }
+
+    /// Returns the reachable nodes that announce another such digest, each with that digest.
+    pub fn other_overrides(&self) -> Vec<(HostPort, u64)> {
+        let differs =
+            |peer: &&Node| peer.overrides != self.myself.overrides && peer.outbound.is_some();
+        let others = self.peers.values().filter(differs);
+        others
+            .filter_map(|peer| {
+                peer.overrides.and_then(|digest| Some((self.server_address(peer)?, digest)))
+            })
+            .collect()
+    }
+
     /// Returns the next action to perform. O(1).
     pub fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
@@ -379,6 +408,7 @@ impl Cluster {
             self.advance_manual_failover(now);
             self.end_suspension(now);
             self.retry_deferred_votes(now);
+            self.complete_rules_change(now);
         }
         self.probe_exits(now);
         self.run_election(now);

@@ -51,6 +51,10 @@ pub struct Node {
     pub client_ports: [u16; 2],
     /// The node's availability zone. It is not saved, because every heartbeat repeats it.
     pub zone: String,
+    /// The text of the node's placement rules, once it has shown that it supports them.
+    pub rules: Option<String>,
+    /// The digest of the node's settings and users that were changed through the endpoint.
+    pub overrides: Option<u64>,
     /// The node's shard ID, if it announces one.
     pub shard: Option<NodeId>,
     /// The node's config epoch.
@@ -156,6 +160,8 @@ impl Node {
             client_ips: Default::default(),
             client_ports: [0; 2],
             zone: String::new(),
+            rules: None,
+            overrides: None,
             shard: None,
             epoch: 0,
             slots: SlotSet::default(),

@@ -62,6 +62,7 @@ impl Cluster {
                     self.process_header(now, id, &header);
                     if let Body::Heartbeat { kind, extensions, .. } = &body {
                         self.process_history(now, link, &header, extensions);
+                        self.process_rules(link, &header, *kind, extensions);
                         if *kind == Heartbeat::Pong {
                             self.process_reported_offset(now, link, &header);
                         }
@@ -107,7 +108,16 @@ impl Cluster {
             link.is_redoubt = header.marks.has(MessageFlags::MOVES);
         }
         let Some(id) = sender else {
-            if let Body::Heartbeat { kind, .. } = body {
+            if let Body::Heartbeat { kind, gossip, extensions } = body {
+                // Any node may ping this one, such as a member of its former cluster.
+                let is_invited = kind == Heartbeat::Meet
+                    || self.links.get(&link).is_some_and(|link| !link.is_inbound);
+                let is_cluster = !gossip.is_empty() || !header.slots.is_empty();
+                let can_follow = is_invited && is_cluster && self.is_alone();
+                let has_same_rules = self.admit_rules(now, header, &extensions, can_follow);
+                if !(self.admit_databases(header, can_follow) && has_same_rules) {
+                    return self.refuse_unknown_sender(now, link, header, kind);
+                }
                 self.note_unknown_voter(now, header);
                 self.process_unknown_sender(now, link, header, kind);
             }
@@ -250,16 +260,6 @@ impl Cluster {
         kind: Heartbeat,
     ) {
         let Some(Link { end, is_inbound, .. }) = self.links.get(&link) else { return };
-        // With a single database, database 1 is reserved for the keys of incoming slots.
-        let differs = header.marks.has(MessageFlags::DATABASES) != self.settings.has_databases;
-        if differs && header.marks.has(MessageFlags::MOVES) {
-            let text = format!(
-                "Node {} cannot be in this cluster: cluster-databases is 1 on one node and greater than 1 on the other",
-                header.sender
-            );
-            self.log(Level::Warning, text);
-            return self.close(link);
-        }
         match *end {
             End::Handshake(name) => self.complete_handshake(now, link, name, header),
             End::Node(expected) if !is_inbound => {
@@ -278,6 +278,22 @@ impl Cluster {
             self.start_handshake(now, address, false);
         }
         self.send_heartbeat(now, link, Heartbeat::Pong);
+    }
+
+    /// Refuses the handshake of an unknown node, which repeats it until its timeout.
+    fn refuse_unknown_sender(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        header: &Header,
+        kind: Heartbeat,
+    ) {
+        // A reply shows the node what to adapt to, and it closes the link itself. An earlier release would take it for consent.
+        if kind != Heartbeat::Pong && header.marks.has(MessageFlags::RULES) {
+            self.send_heartbeat(now, link, Heartbeat::Pong);
+        } else {
+            self.close(link);
+        }
     }
 
     /// Completes a handshake now that the node's ID is known.

@@ -10,6 +10,7 @@
 
 use crate::slots::SlotSet;
 use base::HostPort;
+use placement::Rules;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
@@ -81,6 +82,10 @@ pub struct Routes {
     pub primary: Option<NodeIndex>,
     /// Whether the cluster is down, so that it serves no keys, or only reads.
     pub is_down: bool,
+    /// The placement rules.
+    pub rules: Rules,
+    /// The rules that other nodes may still have. No key is served whose slot differs under them.
+    pub previous_rules: Option<Rules>,
 }
 
 /// How a command accesses its keys or channels.
@@ -174,6 +179,14 @@ pub enum Redirect {
     /// Only some of the keys exist on this node.
     #[error("TRYAGAIN Multiple keys request during rehashing of slot")]
     TryAgain,
+    /// A redirection of a key whose slot the client computes differently.
+    #[error("{}{}", resp::PLACEMENT_ERROR, .0)]
+    Placed(Box<Redirect>),
+    /// The nodes may disagree about the slot of a key.
+    #[error(
+        "TRYAGAIN The placement rules for this key are changing, and not all nodes have the new ones yet"
+    )]
+    RulesChanging,
     /// The keys belong to different slots.
     #[error("CROSSSLOT Keys in request don't hash to the same slot")]
     CrossSlot,
@@ -200,6 +213,8 @@ impl Default for Routes {
             migrate_ports: BTreeMap::new(),
             primary: None,
             is_down: true,
+            rules: Rules::default(),
+            previous_rules: None,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use base::Millis;
 use lineage::Position;
+use placement::Rules;
 
 /// The minimum node timeout. Shorter values are raised to this, because timers run only every 100 ms.
 pub(crate) const NODE_TIMEOUT_MIN: Millis = Millis(500);
@@ -77,6 +78,10 @@ pub struct Settings {
     pub gossip_percent: usize,
     /// Whether clients can select from several databases.
     pub has_databases: bool,
+    /// The placement rules of a new node.
+    pub initial_rules: Rules,
+    /// The number of databases of a new node, unless `has_databases` is set.
+    pub initial_databases: u32,
     /// The type of endpoint reported to clients.
     pub endpoint: EndpointKind,
     /// Whether the bus uses TLS. If so, the first port that nodes announce is the TLS port.
@@ -106,6 +111,8 @@ impl Default for Settings {
             transfers_known_max: 1_000,
             gossip_percent: 10,
             has_databases: false,
+            initial_rules: Rules::default(),
+            initial_databases: 1,
             endpoint: EndpointKind::Ip,
             is_encrypted: false,
             replication_uses_tls: false,

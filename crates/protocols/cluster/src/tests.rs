@@ -13,6 +13,7 @@ mod newest_data;
 mod one_way;
 mod open_grants;
 mod repair;
+mod rules;
 mod stale_epoch;
 mod stale_keys;
 mod standby;

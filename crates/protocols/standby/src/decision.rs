@@ -41,6 +41,12 @@ pub enum Refusal {
         /// The number of databases of the source.
         remote: u32,
     },
+    /// The clusters give keys different slots.
+    #[error(
+        "the regions have different placement rules; give this region those of the source with \
+         redoubt cli --cluster set-placement"
+    )]
+    PlacementRules,
     /// A cluster is still being created, or has lost a shard.
     #[error("one of the clusters has unassigned slots")]
     UnassignedSlots,
@@ -94,6 +100,9 @@ pub fn decide(local: &Report, source: &Report) -> Result<SyncPlan, Refusal> {
         && local != remote
     {
         return Err(Refusal::DatabaseCount { local, remote });
+    }
+    if local.rules != source.rules {
+        return Err(Refusal::PlacementRules);
     }
     let is_prefix = local.is_prefix_of(source);
     if source.state.is_passive {

@@ -42,6 +42,8 @@ pub struct Report {
     pub has_keys: bool,
     /// The number of databases, if the node reports it.
     pub databases: Option<u32>,
+    /// The placement rules of a cluster node.
+    pub rules: String,
     /// The node's primary, if it has one, and its replicas in the same region.
     pub neighbors: Vec<HostPort>,
     /// The slots that a cluster node owns at `offset`.
@@ -112,6 +114,7 @@ impl Report {
             offset: Offset(fields.number("offset")?),
             has_keys: fields.flag("has_keys")?,
             databases: fields.number("databases").ok(),
+            rules: fields.text("rules").unwrap_or_default().to_owned(),
             neighbors: fields.addresses("neighbors")?,
             slots: fields.text("slots").and_then(parse_slots).ok_or(ParseError::Field("slots"))?,
             shards: shards.collect::<Option<_>>().ok_or(ParseError::Field("shard"))?,
@@ -152,6 +155,9 @@ impl fmt::Display for Report {
         writeln!(out, "has_keys:{}", u8::from(self.has_keys))?;
         if let Some(count) = self.databases {
             writeln!(out, "databases:{count}")?;
+        }
+        if !self.rules.is_empty() {
+            writeln!(out, "rules:{}", self.rules)?;
         }
         writeln!(out, "neighbors:{}\nslots:{}", format_addresses(&self.neighbors), self.slots)?;
         for ShardView { id, is_own, nodes, slots } in &self.shards {

@@ -20,6 +20,7 @@ fn node(name: u8, offset: u64) -> Report {
         offset: Offset(offset),
         has_keys: true,
         databases: Some(16),
+        rules: "{a}b:c".to_owned(),
         neighbors: Vec::new(),
         slots: SlotSet::default(),
         shards: Vec::new(),
@@ -89,6 +90,7 @@ fn a_source_replaces_data_only_after_its_own_failover_or_with_consent() {
             |local, _| local.databases = Some(2),
             Err(Refusal::DatabaseCount { local: 2, remote: 16 }),
         ),
+        ("rules", |local, _| local.rules.clear(), Err(Refusal::PlacementRules)),
         ("itself", |local, source| source.identity = local.identity, Err(Refusal::SameRegion)),
         ("cluster", |_, source| source.shards = vec![shard(b'1', 0..9)], Err(Refusal::ClusterMode)),
     ];

@@ -38,7 +38,8 @@ fn any_node_serves_any_key() {
         check(
             "exec",
             "EXECABORT Transaction discarded because of: CROSSSLOT Keys in a transaction must hash to the same slot: 'hello' \
-             and '{c}' do not. Use a common hash tag, as in '{user1}:name' and '{user1}:city'",
+             and '{c}' do not. Use a common hash tag, as in '{user1}:name' and '{user1}:city', or a placement rule. If the transaction is \
+             only a pipeline, set endpoint-split-transactions",
         );
         check(&format!("del {one} {two} {three} nosuch"), "Integer(3)");
         check("ping", "PONG");

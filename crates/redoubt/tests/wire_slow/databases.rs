@@ -147,6 +147,8 @@ fn a_backup_restores_every_database() {
 fn single_and_multi_database_nodes_cannot_join_one_cluster() {
     let start = |options| start_with(tempfile::tempdir().unwrap(), options).expect("a node");
     let (one, several) = (start(&["--logfile", "log"]), start(FOUR));
+    // An empty node would adapt.
+    one.ok("cluster addslots 0");
     several.meet(&one);
     let log = || std::fs::read_to_string(one.server.dir.path().join("log")).unwrap();
     wait_until(|| log().contains("cannot be in this cluster: cluster-databases"), log);

@@ -2,6 +2,9 @@
 
 mod changes;
 mod messages;
+mod one_server;
+mod placement;
+mod transactions;
 
 use crate::support::endpoint::{
     TAGS, check, check_watch, cluster, connect, fill, open_endpoint, run, send, words,

@@ -294,12 +294,12 @@ fn redirections_are_followed_only_within_the_cluster() {
     outsider.set_nonblocking(true).unwrap();
     let mut client = nodes[0].server.connect();
     for kind in ["MOVED", "ASK"] {
-        // The script fails once; the request is then repeated on the owner.
+        // A repeated script would return 7.
         let error = format!("{kind} 12182 {}", outsider.local_addr().unwrap());
         let script = "if redis.call('incr', KEYS[1]) == 1 then return {err = ARGV[1]} end return 7";
         assert_eq!(
             client.call(&["eval", script, "1", &format!("{{foo}}{kind}"), &error]),
-            Value::Integer(7)
+            Value::Error(error.clone().into_bytes())
         );
         assert_eq!(outsider.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
     }

@@ -339,7 +339,7 @@ fn the_endpoint_forwards_and_merges_with_the_rights_of_a_direct_request() {
     // These errors are reported before the permissions for a pattern of SORT are checked.
     let needs_hash_tag = |reply: &Value| {
         let text = reply.as_error().unwrap_or_default();
-        text.contains("denied in Cluster mode") || text.contains("non local key")
+        text.contains("denied in Cluster mode") || text.contains("script was rolled back")
     };
     for wrapper in [Wrapper::None, Wrapper::Multi, Wrapper::Script] {
         for (case, expected) in cases.iter().zip(&expected) {

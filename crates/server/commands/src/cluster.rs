@@ -8,6 +8,7 @@ mod compatibility_tests;
 mod keys;
 #[cfg(test)]
 mod node_tests;
+mod placement;
 mod scan;
 mod session;
 mod slot_stats;
@@ -169,6 +170,7 @@ pub const CLUSTER: Command = Command {
             )
         }),
         &transfers::CANCELSLOTMIGRATIONS,
+        &placement::CHECK_PLACEMENT,
         &delegated(CommandSpec {
             flags: &[Flag::Admin, Flag::Stale],
             reply: &[ReplyShape::Integer("The number of failure reports.")],
@@ -232,6 +234,17 @@ pub const CLUSTER: Command = Command {
                 &[],
             )),
         ),
+        &delegated(CommandSpec {
+            since: "7.2.0",
+            internal: true,
+            reply: &[ReplyShape::Array("An array for each setting, user and role.")],
+            ..row(
+                "overrides",
+                "Internal: returns the settings, users and roles that were changed through the endpoint.",
+                &[Flag::Admin, Flag::Stale, Flag::NoScript],
+                &[],
+            )
+        }),
         &transfers::RECEIVESLOTS,
         &delegated(CommandSpec { since: "5.0.0", ..replicas("replicas") }),
         &delegated(row(
@@ -251,6 +264,7 @@ pub const CLUSTER: Command = Command {
             "Sets the initial configuration epoch of a new node.",
             &[Arg::integer("config-epoch")],
         ),
+        &placement::SET_PLACEMENT,
         &change("setslot", "Sets the owner or the migration state of a slot.", SETSLOT),
         &since7(delegated_with_reply(
             &[ReplyShape::Array("A map for each shard.")],

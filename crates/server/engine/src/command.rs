@@ -61,6 +61,8 @@ pub struct CommandEntry {
     pub may_change: bool,
     /// The request size above which the command may run or wait for long. It is 0 if that depends on the data.
     pub quick_bytes_max: usize,
+    /// The command adds to a type of value on which clients can block.
+    pub is_push: bool,
     /// The command has exactly one key, at a fixed position.
     pub is_one_key: bool,
     /// The position of the first key, or 0 if it varies. If it follows a key count, the key may be absent.
@@ -355,6 +357,8 @@ impl CommandTable {
             uses_data: uses_data(spec),
             is_local,
             is_pipelined,
+            is_push: flags.has(Flag::DenyOom)
+                && matches!(spec.group, Group::List | Group::SortedSet | Group::Stream),
             endpoint,
             full_name,
             name_words,

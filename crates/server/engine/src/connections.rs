@@ -15,6 +15,7 @@ pub mod loops;
 pub mod mailbox;
 pub mod maintenance;
 pub mod monitor;
+pub mod pollers;
 pub mod pubsub;
 pub mod replicated_users;
 pub mod resubscription;

@@ -18,6 +18,7 @@ pub fn tick(node: &Arc<Node>) {
     node.role().fence().report(now, node.role().needs_fence());
     node.telemetry().stats().sample(now);
     node.connections().clients().totals().tick(now);
+    node.renew_turns(now);
     // The counts of a locked shard may be outdated, because this must not wait.
     let keys = node.data().keyspace().census_unless(|| true).dbs().map(|(_, one)| one.keys).sum();
     node.data().continue_survey(keys);

@@ -33,10 +33,12 @@ pub(crate) mod per_slot;
 mod pipelining;
 mod policy;
 pub mod scan;
+pub(crate) mod split_transaction;
 pub(crate) mod streams;
 
 pub use gather::Reach;
 pub(crate) use operation::Fallback;
 pub use operation::{Forward, Operation, Round, StagingNode, Step};
+pub(crate) use part::mark_script_error;
 pub use part::{Destination, LinkKind, Needs, PROBE, Part, Reply, Route, Shape};
-pub use pipelining::Pipelining;
+pub use pipelining::{Pipeline, Pipelining, WrittenSlots};

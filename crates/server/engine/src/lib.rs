@@ -31,6 +31,7 @@ pub mod large_values;
 pub mod memory;
 pub mod node;
 pub mod outcome;
+pub mod overrides;
 pub mod persistence;
 pub mod pipeline;
 pub mod process;

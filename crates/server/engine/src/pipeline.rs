@@ -65,6 +65,12 @@ impl PreparedRequest {
         self.next_is_same = index(self) == index(next);
     }
 
+    /// Returns whether the placement rules have changed since the request was prepared, outside of its request batch.
+    #[inline]
+    fn is_outdated(&self) -> bool {
+        self.location.rules_version != keyspace::Slot::rules_version() && self.key_index > 0
+    }
+
     /// Returns the first key and its location. `request` must be the request that was prepared.
     #[inline]
     fn first<'a>(&self, request: Request<'a>) -> Option<(&'a [u8], KeyLocation)> {

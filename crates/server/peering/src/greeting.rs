@@ -1,6 +1,8 @@
 //! The request and the reply of `REGION SYNC`, and the checks that detect a misconfiguration.
 
 use conf::RegionPeer;
+use keyspace::Slot;
+use region::codec::{Codec, Malformed};
 use region::codec_of_fields;
 use region::message::{Offer, Plan};
 use std::collections::VecDeque;
@@ -20,9 +22,34 @@ pub(crate) struct Greeting {
     /// The writers of the nodes with which the sender already has a session.
     pub(crate) connected: VecDeque<u32>,
     pub(crate) offer: Offer,
+    pub(crate) rules: RulesText,
 }
 
-codec_of_fields!(Greeting { name, target, databases, wall_us, connected, offer });
+codec_of_fields!(Greeting { name, target, databases, wall_us, connected, offer, rules });
+
+/// Placement rules at the end of a message. Without rules nothing is encoded, so a release that does not support them accepts
+/// exactly the messages of regions that have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RulesText(String);
+
+impl RulesText {
+    /// Returns the rules of this node.
+    pub(crate) fn installed() -> RulesText {
+        RulesText(Slot::installed_rules().to_string())
+    }
+}
+
+impl Codec for RulesText {
+    fn put(&self, out: &mut Vec<u8>) {
+        if !self.0.is_empty() {
+            self.0.put(out);
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Result<RulesText, Malformed> {
+        if input.is_empty() { Ok(RulesText::default()) } else { String::take(input).map(RulesText) }
+    }
+}
 
 /// The reply.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +109,9 @@ impl Greeting {
             format!(
                 "the peer has {theirs} databases and this server has {ours}; configure the same number"
             )
+        } else if self.rules != RulesText::installed() {
+            "the regions have different placement rules; create all of them with the same"
+                .to_owned()
         } else if difference_us > CLOCK_DIFFERENCE_MAX_US {
             let direction = if self.wall_us > now_us { "ahead of" } else { "behind" };
             let seconds = difference_us / 1_000_000;

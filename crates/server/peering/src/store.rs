@@ -11,7 +11,7 @@ use engine::data::image::logged_key;
 use engine::keys::KeyLocation;
 use engine::pipeline::{ListenerKeys, Worker};
 use engine::region::LockedKeys;
-use keyspace::{DbId, DbKind, DbOwner, Keyspace, Shard, Slot, StoredEntry};
+use keyspace::{DbId, DbKind, DbOwner, Shard, Slot, StoredEntry};
 use region::backlog::{Spool, Spooled};
 use region::journal::Update;
 use region::store::{Access, Locked};
@@ -129,9 +129,8 @@ impl Locked for LockedStore<'_, '_, '_> {
     }
 
     fn prefetch(&mut self, ids: &mut dyn Iterator<Item = KeyId<'_>>) {
-        let locate = |id: KeyId<'_>| {
-            (DbId::client(id.db), KeyLocation { hash: Keyspace::hash(id.key), slot: Slot(id.slot) })
-        };
+        let locate =
+            |id: KeyId<'_>| (DbId::client(id.db), KeyLocation::in_slot(id.key, Slot(id.slot)));
         self.keys.prefetch(&ids.map(locate).collect::<Vec<_>>());
     }
 

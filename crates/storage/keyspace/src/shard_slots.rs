@@ -38,8 +38,8 @@ impl Shard {
         self.db(db).map_or_else(Vec::new, |db| db.slots.next(&db.table, slot, after, most))
     }
 
-    /// Marks the watched keys of slots that have moved to another node as changed.
-    pub fn invalidate_watches(&self, is_lost: impl Fn(Slot) -> bool) {
-        self.watchers.invalidate_watches(|key| is_lost(Slot::of(key)));
+    /// Marks the watched keys that have left this shard as changed, and forgets their watchers.
+    pub fn invalidate_watches(&mut self, is_lost: impl Fn(&[u8]) -> bool) {
+        self.watchers.invalidate_watches(is_lost);
     }
 }

@@ -1,6 +1,25 @@
 //! Hash slots: CRC16 (XMODEM) of the key, or of its hash tag, modulo 16384.
 //!
+//! In a cluster, [placement rules](placement) can give a key without a hash tag an implicit one. Like the seed of the key hash,
+//! the installed rules belong to the process, because they determine the shard in which any thread finds a key.
+//!
 //! Source: Redis cluster specification, "Key distribution model" and "Hash tags".
+
+use base::lock::{Mutex, Rank};
+use placement::Rules;
+use std::cell::RefCell;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+static RULES: LazyLock<Mutex<Rules>> =
+    LazyLock::new(|| Mutex::new(Rank::Placement, Rules::default()));
+/// The number of times that [`RULES`] have changed. The exclusive keyspace lock orders its changes with all commands.
+static RULES_VERSION: AtomicU32 = AtomicU32::new(0);
+
+thread_local! {
+    /// A copy of [`RULES`] and its version, so that threads share no lock.
+    static CACHED_RULES: RefCell<(u32, Rules)> = RefCell::default();
+}
 
 /// The number of hash slots.
 pub const SLOT_COUNT: u16 = 16384;
@@ -13,12 +32,61 @@ pub const SHARD_COUNT: u16 = 1024;
 pub struct Slot(pub u16);
 
 impl Slot {
-    /// Returns the slot of `key`. If the key contains a non-empty hash tag (`{...}`), only the tag is hashed.
-    /// O(length).
+    /// Returns the slot of `key` under the installed rules. O(length).
     #[inline]
     pub fn of(key: &[u8]) -> Slot {
+        match Slot::rules_version() {
+            0 => Slot::without_rules(key),
+            version => Slot::under_installed(version, key),
+        }
+    }
+
+    /// Returns the slot that Redis and cluster clients compute: that of the key's hash tag (`{...}`) if it has a non-empty one.
+    #[inline]
+    pub fn without_rules(key: &[u8]) -> Slot {
         let register = crc16_without_brace(key).unwrap_or_else(|| crc16(tag(key)));
         Slot(register & (SLOT_COUNT - 1))
+    }
+
+    /// Returns the slot of `key` in a cluster with `rules`. They do not apply to a key with a hash tag.
+    pub fn under(rules: &Rules, key: &[u8]) -> Slot {
+        match rules.tag(key).filter(|_| tag(key).len() == key.len()) {
+            Some(implicit) => Slot(crc16(implicit) & (SLOT_COUNT - 1)),
+            None => Slot::without_rules(key),
+        }
+    }
+
+    #[inline(never)]
+    fn under_installed(version: u32, key: &[u8]) -> Slot {
+        let cached = CACHED_RULES.try_with(|cached| {
+            let mut cached = cached.borrow_mut();
+            if cached.0 != version {
+                *cached = (version, RULES.lock().clone());
+            }
+            Slot::under(&cached.1, key)
+        });
+        // The thread is exiting.
+        cached.unwrap_or_else(|_| Slot::under(&RULES.lock(), key))
+    }
+
+    /// Installs the rules of this process. No stored key may get another slot, and no command may be running.
+    pub fn install_rules(rules: &Rules) {
+        let mut installed = RULES.lock();
+        if *installed != *rules {
+            *installed = rules.clone();
+            RULES_VERSION.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the rules of this process.
+    pub fn installed_rules() -> Rules {
+        RULES.lock().clone()
+    }
+
+    /// Returns a number that changes with the installed rules. It is 0 in a process that has never had any.
+    #[inline]
+    pub fn rules_version() -> u32 {
+        RULES_VERSION.load(Ordering::Relaxed)
     }
 
     /// Returns the shard that holds the keys of this slot.
@@ -153,6 +221,21 @@ mod tests {
             assert_eq!(crc16(part), one_by_one);
             let plain = (!part.contains(&b'{')).then_some(one_by_one);
             assert_eq!(crc16_without_brace(part), plain, "{part:?}");
+        }
+    }
+
+    #[test]
+    fn a_rule_acts_as_a_hash_tag_unless_the_key_has_one() {
+        let rules = Rules::parse("{foo}job: queue:(?<tag>[a-z]+)").unwrap();
+        for (key, equivalent) in [
+            ("job:1", "foo"),
+            ("queue:hello:1", "hello"),
+            ("job:{x}", "x"),
+            ("job:{}", "foo"),
+            ("a", "a"),
+        ] {
+            let expected = Slot::without_rules(equivalent.as_bytes());
+            assert_eq!(Slot::under(&rules, key.as_bytes()), expected, "{key}");
         }
     }
 

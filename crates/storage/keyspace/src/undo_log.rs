@@ -8,6 +8,9 @@
 //! Watchers and observers are notified at the commit. The exception is a value that is edited in place, whose previous
 //! state no longer exists by then: observers see it removed before the first edit, and added after the commit or the
 //! rollback.
+//!
+//! A *lasting* log stays active while its shard is unlocked, between the commands of a long script. Its watchers and observers
+//! see every change at once, including those of the rollback.
 
 use crate::Entry;
 use crate::db_id::DbId;
@@ -46,6 +49,7 @@ pub(crate) struct UndoLog {
     before: Vec<UndoRecord>,
     watchers: Watchers,
     observers: Observers,
+    is_lasting: bool,
 }
 
 /// The state of a key before a change.
@@ -93,7 +97,8 @@ fn journaled(entry: &mut Entry) -> Option<&mut dyn Journaled> {
 
 impl UndoLog {
     /// Retains this log, which is empty, for the next script.
-    fn recycle(self: Box<Self>) {
+    fn recycle(mut self: Box<Self>) {
+        self.is_lasting = false;
         SPARE_LOGS.with_borrow_mut(|spare| {
             if spare.len() < SPARE_LOGS_MAX && self.before.capacity() <= SPARE_RECORDS_MAX {
                 spare.push(self);
@@ -216,9 +221,33 @@ impl Shard {
         }
     }
 
+    /// Starts a lasting undo log, and returns true, unless changes are already being recorded.
+    pub fn start_lasting_undo_log(&mut self) -> bool {
+        let is_new = self.undo_log.is_none();
+        self.undo_log
+            .get_or_insert_with(|| Box::new(UndoLog { is_lasting: true, ..UndoLog::default() }));
+        is_new
+    }
+
+    /// Returns whether changes may still be rolled back. The undo log may then hold entries that the shard no longer has.
+    pub fn has_undo_log(&self) -> bool {
+        self.undo_log.is_some()
+    }
+
+    /// Returns whether a rollback would edit the value of `key` in place, which must therefore stay in memory. O(changes).
+    pub fn is_undone_in_place(&self, db: DbId, hash: u64, key: &[u8]) -> bool {
+        let mut records = self.undo_log.iter().flat_map(|undo_log| &undo_log.before);
+        records.any(|one| {
+            matches!(one.found, PreviousState::InPlace { .. }) && one.is_of(db, hash, key)
+        })
+    }
+
     /// Moves the watchers and observers into `undo_log`, where changes do not reach them, or back.
     #[inline]
     fn swap_listeners(&mut self, undo_log: &mut UndoLog) {
+        if undo_log.is_lasting {
+            return;
+        }
         if !self.watchers.is_empty() || !undo_log.watchers.is_empty() {
             mem::swap(&mut self.watchers, &mut undo_log.watchers);
         }
@@ -235,7 +264,7 @@ impl Shard {
                 entry.and_then(journaled).into_iter().for_each(Journaled::commit);
             }
         }
-        if !self.watchers.is_empty() || !self.observers.is_empty() {
+        if (!self.watchers.is_empty() || !self.observers.is_empty()) && !undo_log.is_lasting {
             self.notify_committed(&undo_log.before);
         }
         while let Some(record) = undo_log.before.pop() {

@@ -109,8 +109,8 @@ impl Watchers {
     }
 
     /// Marks the matching keys as changed, because this node can no longer observe them.
-    pub(crate) fn invalidate_watches(&self, mut is_lost: impl FnMut(&[u8]) -> bool) {
-        let lost = self.0.iter().filter(|(key, _)| is_lost(key));
+    pub(crate) fn invalidate_watches(&mut self, is_lost: impl Fn(&[u8]) -> bool) {
+        let lost = self.0.extract_if(|key, _| is_lost(key));
         lost.flat_map(|(_, watchers)| watchers).for_each(|watcher| watcher.flag.set_dirty());
     }
 

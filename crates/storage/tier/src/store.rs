@@ -177,8 +177,8 @@ impl Store {
     }
 
     /// Closes the files without live records, and returns whether there were any. `barrier` must pass through every
-    /// lock under which an address can be in transit.
-    pub fn remove_empty_files(&self, barrier: impl FnOnce()) -> bool {
+    /// lock under which an address can be in transit, and returns false if one still is.
+    pub fn remove_empty_files(&self, barrier: impl FnOnce() -> bool) -> bool {
         let retentions_if_empty = |file: &Arc<TierFile>| {
             let retentions = file.retentions.load(SeqCst);
             let is_empty = file.is_sealed.load(SeqCst)
@@ -187,10 +187,9 @@ impl Store {
             is_empty.then_some((file.id, retentions))
         };
         let empty: Vec<_> = self.files.lock().iter().filter_map(retentions_if_empty).collect();
-        if empty.is_empty() {
+        if empty.is_empty() || !barrier() {
             return false;
         }
-        barrier();
         let is_unused = |file: &mut Arc<TierFile>| {
             retentions_if_empty(file).is_some_and(|state| empty.contains(&state))
         };

@@ -66,7 +66,7 @@ impl Model {
             }
         }
         drop(compaction);
-        self.store.remove_empty_files(|| {})
+        self.store.remove_empty_files(|| true)
     }
 }
 
@@ -105,7 +105,7 @@ fn records_survive_disk_errors_and_compaction_within_the_limit() {
             address.release();
         }
         model.store.writer().seal_if_empty();
-        model.store.remove_empty_files(|| {});
+        model.store.remove_empty_files(|| true);
         assert_eq!(model.store.stats().file_bytes.load(Relaxed), 0);
     }
 }
@@ -150,7 +150,7 @@ fn segments_follow_a_compaction_and_free_their_space_when_dropped() {
             }
         }
     }
-    store.remove_empty_files(|| {});
+    store.remove_empty_files(|| true);
     assert!(store.stats().file_bytes.load(Relaxed) < before / 3);
     assert!(segments.iter().all(|(fill, segment)| *segment.read().unwrap() == [*fill; 5000]));
     drop(segments);
@@ -175,12 +175,13 @@ fn a_file_stays_open_for_a_reader_and_for_an_address_in_transit() {
     let in_transit_again = || {
         address.retain();
         address.release();
+        true
     };
     assert!(!model.store.remove_empty_files(in_transit_again));
     let reader = address.file();
-    assert!(!model.store.remove_empty_files(|| {}));
+    assert!(!model.store.remove_empty_files(|| true));
     model.check(b"key").unwrap();
     drop(reader);
-    assert!(model.store.remove_empty_files(|| {}));
+    assert!(model.store.remove_empty_files(|| true));
     assert!(address.file().is_none());
 }

@@ -14,6 +14,7 @@ use crate::naming;
 use crate::options::Run;
 use crate::output::warn;
 use crate::parallel;
+use crate::rules::RuleLists;
 use crate::run::{self, Job};
 use crate::source::{Members, Shard, Source};
 use crate::store::Store;
@@ -269,7 +270,7 @@ impl Coordinator<'_, '_> {
     /// the backups cover all slots.
     fn poll(&mut self) -> Result<bool, String> {
         let (time, now) = (clock::unix(), clock::monotonic());
-        let primaries = self.watcher.poll()?;
+        let (primaries, rules) = self.watcher.poll()?;
         let chosen = assign(&primaries, &self.directories);
         self.directories.iter_mut().for_each(|directory| directory.is_present = false);
         let mut entries = Vec::new();
@@ -299,7 +300,7 @@ impl Coordinator<'_, '_> {
                 Members { servers: primary.servers, replid: directory.history.clone() },
             ));
         }
-        let is_complete = self.record(time)?;
+        let is_complete = self.record(time, rules)?;
         for (at, entry) in entries {
             self.update_worker(at, entry, now);
         }
@@ -314,8 +315,8 @@ impl Coordinator<'_, '_> {
         Ok(is_complete)
     }
 
-    /// Records the slot ownership at `time` if it has changed. Returns whether no shard's backup is behind.
-    fn record(&mut self, time: Millis) -> Result<bool, String> {
+    /// Records the slot ownership and the rules at `time` if they have changed. Returns whether no shard's backup is behind.
+    fn record(&mut self, time: Millis, rules: RuleLists) -> Result<bool, String> {
         let status = self.job.status;
         let has_slots = |directory: &&ShardDirectory<'_>| {
             directory.is_present && !(directory.slots.is_empty() && directory.open.is_empty())
@@ -343,10 +344,10 @@ impl Coordinator<'_, '_> {
         } else {
             self.progress = None;
         }
-        if self.maps.last().is_none_or(|last| last.lines != lines) {
+        if self.maps.last().is_none_or(|last| last.lines != lines || last.rules != rules) {
             // Existing backups were stored before this process started.
             let since = self.last_poll.unwrap_or(Millis(time.0.saturating_sub(1)));
-            let map = Map { time, since, lines };
+            let map = Map { time, since, rules, lines };
             map.put(self.store)
                 .map_err(|error| format!("cannot record the slot map: {}", base::reason(&error)))?;
             self.maps.push(map);

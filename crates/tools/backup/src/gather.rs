@@ -220,6 +220,9 @@ pub(crate) fn restore(
             servers.probe(&mut scratch, part).map_err(unchanged)?;
             servers.flush(&mut scratch)?;
         }
+        if let Some(part) = part.filter(|_| index == 0) {
+            servers.adopt_rules(&part.rules.current());
+        }
         let written = servers.fill(&mut scratch, part)?;
         if let Some(transit) = part.and_then(|part| part.transit.as_ref()) {
             transit.warn_if_uncertain(written);

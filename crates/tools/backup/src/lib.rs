@@ -37,6 +37,7 @@ mod replay;
 mod report;
 mod restore;
 mod retention;
+mod rules;
 mod run;
 mod schedule;
 mod scratch;

@@ -5,19 +5,22 @@
 //! shard-0f3a5b7c9d1e/...                 the backups of one shard, with the layout of any other store
 //! slots/20261224T020304.512Z             the shards from that time on, one line each
 //!     time 1798077784512 1798077784095
+//!     rules {rq}rq:
 //!     shard-0f3a5b7c9d1e 0-5460 5462 [5463]
 //!     shard-2b4d6f8091a2 behind-1798077784512 5461 5463-16383
 //! ```
 //!
 //! The second time is that of the previous poll, which still saw the previous map. Slots in brackets are being imported
 //! or migrated key by key. `behind-TIME` is the earliest poll at which the shard had gained slots whose keys are not
-//! all in its backup yet.
+//! all in its backup yet. `rules` precedes the placement rules, if the cluster has any, and during a change also the previous
+//! ones.
 //!
 //! A change is stored only after the slot ownership has been polled since the change arrived. The newest map therefore
 //! reflects every migration that is in the logs.
 
 use crate::naming::{self, SHARD};
 use crate::parallel;
+use crate::rules::RuleLists;
 use crate::store::Store;
 use crate::transit::Transit;
 use base::Millis;
@@ -28,6 +31,8 @@ use std::io;
 
 /// The directory of the slot maps.
 pub(crate) const DIRECTORY: &str = "slots";
+/// The start of a line with placement rules.
+const RULES: &str = "rules ";
 /// The time within which a key that one shard migrates to another is reflected in the backups of both.
 pub(crate) const MIGRATION_LAG_MAX: Millis = Millis(2_000);
 
@@ -48,6 +53,7 @@ pub(crate) struct Map {
     pub(crate) time: Millis,
     /// The last time at which the previous map was observed.
     pub(crate) since: Millis,
+    pub(crate) rules: RuleLists,
     pub(crate) lines: Vec<ShardSlots>,
 }
 
@@ -94,7 +100,8 @@ impl Map {
     /// Writes the map to `store`.
     pub(crate) fn put(&self, store: &Store) -> io::Result<()> {
         let mut text = format!("time {} {}\n", self.time.0, self.since.0);
-        for line in &self.lines {
+        let rules = self.rules.0.iter().map(|rules| format!("{RULES}{rules}"));
+        for line in rules.chain(self.lines.iter().map(ShardSlots::to_string)) {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{line}");
         }
@@ -105,7 +112,14 @@ impl Map {
         let mut lines = text.lines();
         let (time, since) = lines.next()?.strip_prefix("time ")?.split_once(' ')?;
         let (time, since) = (Millis(time.parse().ok()?), Millis(since.parse().ok()?));
-        Some(Map { time, since, lines: lines.map(ShardSlots::parse).collect::<Option<_>>()? })
+        let mut map = Map { time, since, rules: RuleLists::default(), lines: Vec::new() };
+        for line in lines {
+            match line.strip_prefix(RULES) {
+                Some(rules) => map.rules.0.push(rules.parse().ok()?),
+                None => map.lines.push(ShardSlots::parse(line)?),
+            }
+        }
+        Some(map)
     }
 
     /// Returns the directories of the map's shards.
@@ -145,6 +159,8 @@ pub(crate) struct RestorePart {
     pub(crate) until: Millis,
     /// The slots whose keys are restored.
     pub(crate) slots: Slots,
+    /// The rules that give the keys their slots.
+    pub(crate) rules: RuleLists,
     /// Whether to restore only keys that no earlier part has restored.
     pub(crate) only_absent: bool,
     /// For an earlier state of migrating slots: which of its keys have not been deleted since.
@@ -185,12 +201,15 @@ pub(crate) fn plan(maps: &[Map], until: Millis) -> Option<Vec<RestorePart>> {
             }
         }
     }
+    let next = maps.get(count).filter(|next| next.since <= until);
+    let rules = current.rules.until(&next.unwrap_or(current).rules);
     let take = |directory: &str, until, slots: Slots, only_absent| {
         let directory = directory.to_owned();
         (!slots.is_empty()).then_some(RestorePart {
             directory,
             until,
             slots,
+            rules: rules.clone(),
             only_absent,
             transit: None,
         })
@@ -242,14 +261,15 @@ mod tests {
 
     fn map(time: u64, lines: &[&str]) -> Map {
         let lines = lines.iter().map(|line| ShardSlots::parse(line).unwrap()).collect();
-        Map { time: Millis(time), since: Millis(time - 500), lines }
+        Map { time: Millis(time), since: Millis(time - 500), rules: RuleLists::default(), lines }
     }
 
     #[test]
     fn map_round_trips_through_the_store() {
         let (_, store) = Memory::store();
-        let stored =
+        let mut stored =
             map(5_000, &["shard-a 0-5 7 [8] [9]", "shard-b behind-4000 8-16383", "shard-c"]);
+        stored.rules.0 = ["rq {a}b", ""].map(|text| text.parse().unwrap()).into();
         stored.put(&store).unwrap();
         store.put("slots/other", b"x").unwrap();
         assert_eq!(read(&store).unwrap(), [stored]);
@@ -317,6 +337,22 @@ mod tests {
             found,
             expected.map(|(directory, time, slots)| (directory, time, slots.to_owned()))
         );
+    }
+
+    #[test]
+    fn between_two_polls_a_key_belongs_to_a_shard_under_either_rules() {
+        // The slot of `foo` is 12182, and that of `hello` is 866.
+        let lines = ["shard-a 0-8191", "shard-b 8192-16383"];
+        let mut maps = [map(10_000, &lines), map(20_000, &lines)];
+        maps[1].rules.0 = vec!["{hello}foo".parse().unwrap()];
+        for (until, expected) in
+            [(19_499, "shard-b"), (19_500, "shard-a shard-b"), (20_000, "shard-a")]
+        {
+            let mut parts = plan(&maps, Millis(until)).unwrap();
+            parts.retain(|part| part.rules.slot_among(&part.slots, b"foo").is_some());
+            let owners: Vec<_> = parts.into_iter().map(|part| part.directory).collect();
+            assert_eq!(owners.join(" "), expected, "{until}");
+        }
     }
 
     #[test]

@@ -12,15 +12,17 @@ pub(crate) use dry_run::DryRun;
 
 use crate::key_filter::KeyFilter;
 use crate::maps::RestorePart;
-use crate::marks;
 use crate::scratch::{Key, ScratchServer};
+use crate::{marks, output};
 use base::thread::{map, try_map};
 use base::{HostPort, Millis, clock};
+use client::rules::{self, NodeRules};
 use client::slots::has_moved;
 use client::{
     Client, ClientError, ConnectionConfig, Group, PARALLEL_MAX, QueryError, info, member,
 };
 use keyspace::{SLOT_COUNT, Slot};
+use placement::Rules;
 use resp::Value;
 use std::collections::BTreeSet;
 use std::thread;
@@ -45,6 +47,8 @@ pub(crate) struct Servers {
     primaries: Vec<Primary>,
     /// For each slot, the index of its owner in `primaries`. Empty outside a cluster.
     owners: Vec<usize>,
+    /// The placement rules of the cluster.
+    rules: Rules,
     db: u32,
     /// The keys to restore.
     pub(crate) filter: KeyFilter,
@@ -105,12 +109,16 @@ impl Servers {
             Ok(Primary { address, client })
         };
         let primaries = try_map::<_, _, String>("restore", PARALLEL_MAX, addresses, connect)?;
+        // With the wrong rules, the servers would redirect the keys, so a user without INFO loses none.
+        let section = connector.query(&from, &["INFO", "cluster"]).unwrap_or(Value::Null);
+        let rules = NodeRules::parse(&section.as_text().unwrap_or_default())?.current;
         let (filter, sent_definitions) = (KeyFilter::default(), BTreeSet::new());
         Ok(Servers {
             connector,
             from,
             primaries,
             owners,
+            rules,
             db: 0,
             filter,
             sent_definitions,
@@ -181,6 +189,38 @@ impl Servers {
         })
     }
 
+    /// Gives `rules`, those of the backup, to a cluster that has none. Otherwise it warns if they differ, because the keys of an
+    /// application may then be in several slots.
+    pub(crate) fn adopt_rules(&mut self, rules: &Rules) {
+        if self.owners.is_empty() || rules.is_empty() || *rules == self.rules {
+            return;
+        }
+        let primaries: Vec<_> = self.primaries.iter().map(|one| one.address.clone()).collect();
+        let query = |node: &HostPort, request: &[&str]| {
+            let client = self.connector.connect(node, REPLY_TIMEOUT);
+            let client = client.map_err(|error| format!("{node}: {error}"))?;
+            let request: Vec<&[u8]> = request.iter().map(|word| word.as_bytes()).collect();
+            let reply = Primary { address: node.clone(), client }.call(&request)?;
+            Ok(reply.as_text().unwrap_or_default().into_owned())
+        };
+        let result = if self.rules.is_empty() && !self.filter.is_selective() {
+            rules::change(&primaries, rules, query)
+        } else {
+            Err(format!("it has {}", self.rules.quoted()))
+        };
+        match result {
+            Ok(()) => {
+                output::print(&format!("Restored the placement rules: {rules}\n"));
+                self.rules = rules.clone();
+            }
+            Err(cause) => output::warn(&format!(
+                "The cluster does not get the placement rules of the backup, {}: {cause}. All keys are restored, but commands \
+                 with several keys may fail with CROSSSLOT",
+                rules.quoted()
+            )),
+        }
+    }
+
     /// Marks the end of the restore in the replication stream. `scratch` is the last source.
     pub(crate) fn finish(&mut self, scratch: ScratchServer) {
         // A selective restore does not complete an interrupted one.
@@ -231,7 +271,9 @@ impl Servers {
         scratch.scan(|scratch, db, mut keys| {
             // A shard stages the keys of slots that it is importing in databases of their own.
             let db = db.checked_sub(scratch.first_stage).filter(|_| part.is_some()).unwrap_or(db);
-            keys.retain(|key| part.is_none_or(|part| part.slots.contains(Slot::of(key).0)));
+            keys.retain(|key| {
+                part.is_none_or(|part| part.rules.slot_among(&part.slots, key).is_some())
+            });
             if let Some(transit) = part.and_then(|part| part.transit.as_ref()) {
                 keys.retain(|key| !transit.is_deleted(db, key));
             }
@@ -248,7 +290,7 @@ impl Servers {
 
     /// The index of the primary that serves `key`.
     fn owner(&self, key: &[u8]) -> usize {
-        self.owners.get(usize::from(Slot::of(key).0)).copied().unwrap_or(0)
+        self.owners.get(usize::from(Slot::under(&self.rules, key).0)).copied().unwrap_or(0)
     }
 
     fn select(&mut self, db: u32) -> Result<(), String> {
@@ -273,7 +315,7 @@ impl Servers {
             // The old connections are closed first, so that each primary needs one descriptor.
             self.primaries.clear();
             self.sent_functions = None;
-            Servers { primaries: self.primaries, owners: self.owners, .. } =
+            Servers { primaries: self.primaries, owners: self.owners, rules: self.rules, .. } =
                 Servers::find(self.connector.clone(), self.from.clone())?;
             self.select(self.db)?;
             left = send(self, left)?;

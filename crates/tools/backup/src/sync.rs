@@ -87,7 +87,7 @@ fn cluster_primaries(
     connector: &ConnectionConfig,
     from: &HostPort,
 ) -> Result<Vec<(String, Offset)>, String> {
-    let primaries = Watcher::new(connector, from.clone()).poll()?;
+    let primaries = Watcher::new(connector, from.clone()).poll()?.0;
     let serving = primaries
         .into_iter()
         .filter(|primary| !(primary.slots.is_empty() && primary.open.is_empty()));

@@ -8,6 +8,7 @@
 //! restored with a warning, because omitting them could lose a key that was never deleted.
 
 use crate::maps::{MIGRATION_LAG_MAX, RestorePart};
+use crate::rules::RuleLists;
 use crate::scratch::Key;
 use crate::search::{self, Entry};
 use crate::selection::Selection;
@@ -16,7 +17,7 @@ use crate::time::{self, Moment};
 use crate::{output, parallel};
 use base::Millis;
 use client::slots::Slots;
-use keyspace::{Slot, first_stage};
+use keyspace::first_stage;
 use region::patch::{self, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,6 +32,7 @@ pub(crate) struct Transit {
     since: Millis,
     /// The slots for which `arriving` may be incomplete.
     uncertain: Slots,
+    rules: RuleLists,
     /// The keys that reach a shard's backup just after the restored time.
     arriving: BTreeSet<DbKey>,
     /// The keys of uncertain slots that had reached the backup of their new shard by the restored time.
@@ -42,6 +44,7 @@ pub(crate) struct Transit {
 struct Arrivals {
     directory: String,
     slots: Slots,
+    rules: RuleLists,
     /// Whether the log has every key that was in transit to this shard at the restored time.
     is_complete: bool,
     /// The keys that were written up to the restored time, with the time of the last write.
@@ -53,7 +56,7 @@ struct Arrivals {
 impl Transit {
     /// Combines the `arrivals` of all shards for `part`, whose state is that of `since`.
     fn new(part: &RestorePart, since: Millis, arrivals: &[Arrivals]) -> Transit {
-        let mut transit = Transit { since, ..Transit::default() };
+        let mut transit = Transit { since, rules: part.rules.clone(), ..Transit::default() };
         let others = || arrivals.iter().filter(|shard| shard.directory != part.directory);
         let receivers = |slot: u16| others().filter(move |shard| shard.slots.contains(slot));
         for slot in part.slots.iter() {
@@ -63,12 +66,14 @@ impl Transit {
         }
         // The shard's own arrivals count too, because a slot may move back at once.
         let arriving = arrivals.iter().flat_map(|shard| &shard.after);
-        transit.arriving =
-            arriving.filter(|(_, key)| part.slots.contains(Slot::of(key).0)).cloned().collect();
+        transit.arriving = arriving
+            .filter(|(_, key)| part.rules.slot_among(&part.slots, key).is_some())
+            .cloned()
+            .collect();
         for (name, time) in others().flat_map(|shard| &shard.before) {
-            let slot = Slot::of(&name.1).0;
+            let Some(slot) = part.rules.slot_among(&transit.uncertain, &name.1) else { continue };
             // With two receivers, the key may be in transit from one to the other.
-            if *time > since && transit.uncertain.contains(slot) && receivers(slot).count() == 1 {
+            if *time > since && receivers(slot).count() == 1 {
                 transit.arrived.insert(name.clone());
             }
         }
@@ -78,7 +83,7 @@ impl Transit {
     /// Returns whether `key` was deleted, provided that no shard has it at the restored time.
     pub(crate) fn is_deleted(&self, db: u32, key: &[u8]) -> bool {
         let name = (db, key.to_vec());
-        let is_certain = !self.uncertain.contains(Slot::of(key).0);
+        let is_certain = self.rules.slot_among(&self.uncertain, key).is_none();
         !self.arriving.contains(&name) && (is_certain || self.arrived.contains(&name))
     }
 
@@ -123,7 +128,7 @@ impl Arrivals {
                 _ if is("REGION") => return Ok(()),
                 _ => key,
             };
-            if entry.time <= since || !self.slots.contains(Slot::of(key).0) {
+            if entry.time <= since || self.rules.slot_among(&self.slots, key).is_none() {
                 return Ok(());
             }
             let db = u32::try_from(entry.db).unwrap_or(u32::MAX);
@@ -173,6 +178,8 @@ pub(crate) fn resolve(
     let earlier = || sources.iter().filter(|(_, part)| part.until < until);
     // No slot is migrating.
     let Some(since) = earlier().map(|(state, _)| state.time).min() else { return Ok(()) };
+    // All parts have the same rules.
+    let rules = earlier().next().map(|(_, part)| part.rules.clone()).unwrap_or_default();
     let migrating: Slots = earlier().flat_map(|(_, part)| part.slots.iter()).collect();
     let stored = sources.iter().map(|(state, part)| (Some(state), part));
     let parts = stored.chain(missing.iter().map(|part| (None, part)));
@@ -188,6 +195,7 @@ pub(crate) fn resolve(
         let mut arrivals = Arrivals {
             directory: (*directory).to_owned(),
             slots: slots.clone(),
+            rules: rules.clone(),
             ..Arrivals::default()
         };
         let Some(state) = state else { return Ok(arrivals) };
@@ -246,7 +254,8 @@ mod tests {
         let part = RestorePart {
             directory: directory.to_owned(),
             until,
-            slots: [Slot::of(b"k").0].into_iter().collect(),
+            slots: [keyspace::Slot::of(b"k").0].into_iter().collect(),
+            rules: RuleLists::default(),
             only_absent: true,
             transit: None,
         };

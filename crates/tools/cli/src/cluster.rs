@@ -23,6 +23,7 @@ mod nodes;
 mod placement;
 mod progress;
 mod reshard;
+mod rules;
 mod shares;
 mod slot_move;
 
@@ -56,7 +57,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "create",
         args: (2, ANY),
         synopsis: "host1:port1 ... hostN:portN",
-        options: &["replicas <arg>"],
+        options: &["replicas <arg>", "placement <rules>"],
         run: create::run,
     },
     Subcommand {
@@ -135,6 +136,13 @@ const SUBCOMMANDS: &[Subcommand] = &[
         run: broadcast::set_timeout,
     },
     Subcommand {
+        name: "set-placement",
+        args: (2, ANY),
+        synopsis: "host:port rule rule .. rule",
+        options: &[],
+        run: rules::set,
+    },
+    Subcommand {
         name: "import",
         args: (1, 1),
         synopsis: "host:port",
@@ -196,7 +204,7 @@ fn help(manager: &mut Manager, _: &[Vec<u8>]) -> Result<(), CliError> {
     }
     text.push_str(
         "\nThe address of any reachable node identifies the cluster in check, fix, reshard, \
-         del-node, set-timeout, info, rebalance, call, import and backup.\n\nCluster Manager \
+         del-node, set-timeout, set-placement, info, rebalance, call, import and backup.\n\nCluster Manager \
          Options:\n  --cluster-yes  Confirm prompts automatically\n\n",
     );
     manager.print(text)?;

@@ -10,10 +10,12 @@ use crate::feed;
 use crate::fence;
 use crate::guards;
 use crate::reader::Reader;
+use crate::record::Key;
 use crate::servers::Servers;
 use crate::writer::BULK_BYTES_MAX_DEFAULT;
 use base::{Millis, clock};
-use client::info;
+use client::{info, shell_word};
+use placement::presets;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NO_ROLLBACK: &str =
@@ -47,6 +49,7 @@ pub(crate) fn run(source: &mut Servers, target: &mut Servers, format: Format) ->
     let (from, to) = (inventory(source)?, inventory(target)?);
     findings.extend(procedure(source)?);
     findings.extend(warnings(source, target, &from, &to)?);
+    findings.extend(placement_advice(source, target)?.map(|message| Event::Warning { message }));
     findings.extend(oversized_keys(source, target)?);
     findings.extend(definitions::predict(source, target, None)?);
     let to = Inventory {
@@ -136,8 +139,11 @@ fn unsupported(source: &mut Servers) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-fn sample_types(servers: &Servers) -> Result<BTreeMap<String, u64>> {
-    let mut types = BTreeMap::new();
+/// Calls `visit` with batches of the first [`SAMPLE_KEYS`] keys of each primary.
+fn sample(
+    servers: &Servers,
+    mut visit: impl FnMut(&mut Connection, &[Key]) -> Result<()>,
+) -> Result<()> {
     for primary in &servers.primaries {
         let mut reader = Reader::new(Connection::open(&servers.config, &primary.address)?)?;
         let (mut scan, mut sampled) = (reader.start_scan()?, 0);
@@ -145,13 +151,62 @@ fn sample_types(servers: &Servers) -> Result<BTreeMap<String, u64>> {
             && let Some(keys) = reader.scan(&mut scan)?
         {
             sampled += keys.len();
-            keys.iter().try_for_each(|key| reader.connection.send(&[b"TYPE", &key.name[..]]))?;
-            for _ in keys {
-                *types.entry(text(&reader.connection.receive("TYPE")?)).or_default() += 1;
-            }
+            visit(&mut reader.connection, &keys)?;
         }
     }
+    Ok(())
+}
+
+fn sample_types(servers: &Servers) -> Result<BTreeMap<String, u64>> {
+    let mut types = BTreeMap::new();
+    sample(servers, |connection, keys| {
+        keys.iter().try_for_each(|key| connection.send(&[b"TYPE", &key.name[..]]))?;
+        for _ in keys {
+            *types.entry(text(&connection.receive("TYPE")?)).or_default() += 1;
+        }
+        Ok(())
+    })?;
     Ok(types)
+}
+
+/// Returns the placement rules that the target needs, if it would separate keys that are together in the source.
+fn placement_advice(source: &Servers, target: &Servers) -> Result<Option<String>> {
+    let (had, has) = (&source.layout.rules, &target.layout.rules);
+    if !target.layout.is_cluster {
+        return Ok(None);
+    }
+    let (cause, missing) = if source.layout.is_cluster {
+        (
+            "the source has placement rules",
+            BTreeSet::from_iter((!had.is_empty() && had != has).then_some(had.as_str())),
+        )
+    } else {
+        let mut presets = BTreeSet::new();
+        sample(source, |_, keys| {
+            for key in keys.iter().filter(|key| has.tag(&key.name).is_none()) {
+                let matching = presets::all().filter(|(_, rules)| rules.tag(&key.name).is_some());
+                presets.extend(matching.map(|(name, _)| name));
+            }
+            Ok(())
+        })?;
+        (
+            "the source has keys that look like those of a framework whose transactions span keys",
+            presets,
+        )
+    };
+    let words: Vec<String> = [has.as_str()]
+        .into_iter()
+        .chain(missing.iter().copied())
+        .filter(|rules| !rules.is_empty())
+        .map(shell_word)
+        .collect();
+    Ok((!missing.is_empty()).then(|| {
+        format!(
+            "{cause}, but the target does not keep those keys in one slot; before the copy, run: redoubt cli --cluster set-placement {} {}",
+            target.primaries[0].address,
+            words.join(" ")
+        )
+    }))
 }
 
 /// Returns warnings for the keys that may exceed the `proto-max-bulk-len` of the target once they are serialized.
@@ -277,7 +332,7 @@ fn warnings(
         (
             to.is_cluster && !from.is_cluster,
             "the target is a cluster: clients need cluster support or its endpoint port, and the keys of a transaction \
-             or script must share a hash tag"
+             or script must share a hash tag or a placement rule"
                 .to_owned(),
         ),
         (

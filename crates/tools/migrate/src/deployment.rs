@@ -3,9 +3,11 @@
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use base::HostPort;
+use client::rules::NodeRules;
 use client::shard::Shard;
 use client::slots::SLOTS;
 use client::{ClientError, ConnectionConfig, Group, Login, QueryError, info};
+use placement::Rules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -40,6 +42,8 @@ pub(crate) struct Deployment {
 pub(crate) struct Layout {
     pub(crate) shards: Vec<Shard>,
     pub(crate) is_cluster: bool,
+    /// The placement rules of a cluster.
+    pub(crate) rules: Rules,
 }
 
 impl Layout {
@@ -98,7 +102,7 @@ impl Deployment {
             }
             shards.extend(layout.shards);
         }
-        Ok(Layout { shards, is_cluster: false })
+        Ok(Layout { shards, is_cluster: false, rules: Rules::default() })
     }
 
     /// Fails unless the seeds are what the options say: nodes of one deployment, or of different shards. A copy of only the
@@ -140,7 +144,7 @@ impl Deployment {
         let shards = Shard::discover(&self.config, &group.primary);
         let Some(shards) = shards.map_err(|error| self.classify(error))? else {
             let shard = Shard { group, slots: (0..SLOTS).collect() };
-            return Ok(Layout { shards: vec![shard], is_cluster: false });
+            return Ok(Layout { shards: vec![shard], is_cluster: false, rules: Rules::default() });
         };
         let served: usize = shards.iter().map(|shard| shard.slots.len()).sum();
         if served != usize::from(SLOTS) {
@@ -148,7 +152,14 @@ impl Deployment {
                 "the cluster of {seed} serves {served} of {SLOTS} slots; repair it with `redoubt cli --cluster fix`"
             )));
         }
-        Ok(Layout { shards, is_cluster: true })
+        let section = Connection::open(&self.config, &group.primary)?.info("cluster")?;
+        let rules = NodeRules::parse(&section).map_err(Error::Fatal)?;
+        if rules.previous.is_some() {
+            return Err(Error::Gap(format!(
+                "the cluster of {seed} is changing its placement rules"
+            )));
+        }
+        Ok(Layout { shards, is_cluster: true, rules: rules.current })
     }
 
     fn classify(&self, error: QueryError) -> Error {

@@ -138,6 +138,9 @@ impl Servers {
                 let own = own.filter(|own| own.migrating.is_empty() && own.importing.is_empty());
                 let own = own.ok_or_else(|| Error::Gap(format!("{address} is resharding")))?;
                 note("has a new configuration epoch", own.epoch.to_string());
+                if field("cluster_placement_rules") != self.layout.rules.as_str() {
+                    return Err(Error::Gap(format!("{address} has changed its placement rules")));
+                }
             }
         }
         Ok(fingerprint)

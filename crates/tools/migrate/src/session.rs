@@ -99,14 +99,21 @@ impl Session {
         let (from, to) = (&session.origin.config, &session.destination.config);
         let layout = &session.destination.layout;
         let shards = &session.origin.layout.shards;
+        let rules = &session.origin.layout.rules;
         let open_reader =
             |shard: &Shard| Reader::new(Connection::open(from, &shard.group.primary)?);
         let write_lock = Arc::new(Mutex::new(Rank::GlobalLock, ()));
         let connect = |shard: &Shard| {
-            let writer = Writer::connect(to, layout, &shard.slots, &session.tallies)?;
+            let writer = Writer::connect(to, layout, &shard.slots, rules, &session.tallies)?;
             let feed = if options.no_follow { Feed::Nothing } else { Feed::open(from, shard)? };
-            let mut worker =
-                Worker::new(open_reader(shard)?, feed, writer, shard.slots.clone(), options);
+            let mut worker = Worker::new(
+                open_reader(shard)?,
+                feed,
+                writer,
+                shard.slots.clone(),
+                rules.clone(),
+                options,
+            );
             if session.origin.layout.has_separate_shards() {
                 let others = shards.iter().filter(|other| *other != shard);
                 let others = others.map(open_reader).collect::<Result<_>>()?;

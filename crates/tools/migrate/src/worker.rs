@@ -31,6 +31,7 @@ use client::slots::Slots;
 use handle::Progress;
 use keyspace::Slot;
 use pace::Pace;
+use placement::Rules;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -53,7 +54,9 @@ pub(crate) struct Worker {
     write_lock: Option<Arc<Mutex<()>>>,
     feed: Feed,
     destination: Writer,
+    /// The slots of the origin shard, and the rules that give keys their slots there.
     slots: Slots,
+    rules: Rules,
     pace: Pace,
     assumed_size: AssumedSize,
     /// The changes up to this time have been replayed, or their keys are stale.
@@ -80,6 +83,7 @@ impl Worker {
         feed: Feed,
         destination: Writer,
         slots: Slots,
+        rules: Rules,
         options: CopyOptions,
     ) -> Worker {
         Worker {
@@ -89,6 +93,7 @@ impl Worker {
             feed,
             destination,
             slots,
+            rules,
             pace: Pace::new(options.max_load),
             assumed_size: AssumedSize::INITIAL,
             followed_at: clock::monotonic(),
@@ -131,7 +136,7 @@ impl Worker {
     }
 
     fn owns(&self, key: &Key) -> bool {
-        self.slots.contains(Slot::of(&key.name).0)
+        self.slots.contains(Slot::under(&self.rules, &key.name).0)
     }
 
     /// Visits `keys`, which are ordered by database, in batches that the origin has the memory for.

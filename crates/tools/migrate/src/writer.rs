@@ -11,6 +11,7 @@ use client::replication::{self, ReplicaRow};
 use client::slots::{SLOTS, Slots};
 use client::{ConnectionConfig, info};
 use keyspace::Slot;
+use placement::Rules;
 use rdb::{Dialect, Encoder, payload};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,6 +59,7 @@ pub(crate) struct Writer {
     primaries: Vec<Primary>,
     /// For each slot of the origin shard, the index of its owner in `primaries`.
     owners: Vec<usize>,
+    rules: Rules,
     is_cluster: bool,
     /// Whether the destination leaves expiry to this writer, which replaying commands requires.
     pub(crate) is_importing: bool,
@@ -70,16 +72,18 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Connects to the primaries that own any of `slots`. `tallies` has one element for each shard of `layout`.
+    /// Connects to the primaries that can own a key whose slot under `rules` is one of `slots`. `tallies` has one element for each shard of `layout`.
     pub(crate) fn connect(
         config: &ConnectionConfig,
         layout: &Layout,
         slots: &Slots,
+        rules: &Rules,
         tallies: &[Arc<Tally>],
     ) -> Result<Writer> {
         let mut writer = Writer {
             primaries: Vec::new(),
             owners: vec![0; usize::from(SLOTS)],
+            rules: layout.rules.clone(),
             is_cluster: layout.is_cluster,
             is_importing: true,
             valkey: None,
@@ -89,7 +93,7 @@ impl Writer {
             outcomes: Vec::new(),
         };
         for (shard, tally) in layout.shards.iter().zip(tallies) {
-            if !shard.slots.iter().any(|slot| slots.contains(slot)) {
+            if layout.rules == *rules && !shard.slots.iter().any(|slot| slots.contains(slot)) {
                 continue;
             }
             for slot in shard.slots.iter() {
@@ -116,8 +120,12 @@ impl Writer {
         Ok(writer)
     }
 
+    fn slot(&self, key: &Key) -> Slot {
+        Slot::under(&self.rules, &key.name)
+    }
+
     fn owner(&self, key: &Key) -> usize {
-        if self.primaries.len() == 1 { 0 } else { self.owners[usize::from(Slot::of(&key.name).0)] }
+        if self.primaries.len() == 1 { 0 } else { self.owners[usize::from(self.slot(key).0)] }
     }
 
     /// Returns whether the owner of `key` runs Redoubt.
@@ -127,8 +135,7 @@ impl Writer {
 
     /// Returns whether one command can access all of `keys`.
     pub(crate) fn are_together(&self, keys: &[Key]) -> bool {
-        !self.is_cluster
-            || keys.windows(2).all(|pair| Slot::of(&pair[0].name) == Slot::of(&pair[1].name))
+        !self.is_cluster || keys.windows(2).all(|pair| self.slot(&pair[0]) == self.slot(&pair[1]))
     }
 
     /// Returns the owner of `key`, with its database selected.

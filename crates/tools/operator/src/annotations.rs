@@ -19,3 +19,5 @@ pub const DEAD_NODES: &str = "redoubt.io/dead-nodes";
 pub const UNREACHABLE_NODES: &str = "redoubt.io/unreachable-nodes";
 /// A comma-separated list of the destructive changes that the user allows; see [`crate::consent`].
 pub const ALLOW: &str = "redoubt.io/allow";
+/// The placement rules and presets with which a sharded group is created; see the crate `placement`.
+pub const PLACEMENT_RULES: &str = "redoubt.io/placement-rules";

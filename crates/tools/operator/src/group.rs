@@ -199,6 +199,8 @@ pub struct Environment {
     /// The default `cluster-node-timeout`, which a group retains for life. `None` for a group of an earlier release, which
     /// uses the server's default.
     pub node_timeout_ms: Option<u64>,
+    /// The `cluster-initial-databases` of a cluster with an endpoint. `None` for a group of an earlier release.
+    pub cluster_databases: Option<u64>,
     /// The default `down-after-milliseconds`, which a group retains for life. `None` for a group of an earlier release,
     /// which uses the agent's default.
     pub down_after_ms: Option<u64>,
@@ -215,6 +217,7 @@ impl Default for Environment {
             pull_secrets: Vec::new(),
             domain: Some("cluster.local".into()),
             node_timeout_ms: Some(NODE_TIMEOUT_MS),
+            cluster_databases: Some(16),
             down_after_ms: Some(DOWN_AFTER_MS),
             unreachable_nodes: UnreachableNodes::Wait,
             assigns_ids: false,

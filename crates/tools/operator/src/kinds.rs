@@ -23,6 +23,7 @@ mod schema;
 mod settings;
 pub mod shared_settings;
 
+use crate::annotations::PLACEMENT_RULES;
 use crate::group::{Group, Naming, Owner};
 use fields::Fields;
 use kube::ResourceExt;
@@ -176,6 +177,7 @@ fn read_with(
             reason: format!("{other} does not define a group"),
         }),
     }?;
+    read_placement_rules(object, &mut group)?;
     protection::check_data_directory(&fields, &group)?;
     fields.finish(&mut group)?;
     protection::check_tls_settings(&group)?;
@@ -192,6 +194,23 @@ fn read_with(
     }
     Ok(group)
 }
+
+/// Turns the annotation with placement rules into a setting. Without shards, all keys are together anyway.
+fn read_placement_rules(object: &DynamicObject, group: &mut Group) -> Result<(), ManifestError> {
+    let Some(text) = object.annotations().get(PLACEMENT_RULES) else { return Ok(()) };
+    let rules = placement::Rules::parse(text).map_err(|error| ManifestError {
+        path: format!("annotation {PLACEMENT_RULES}"),
+        reason: error.to_string(),
+    })?;
+    if group.is_sharded() && !rules.is_empty() {
+        let words = conf::line(&rules.as_str().split(' ').collect::<Vec<_>>());
+        group.settings.push((PLACEMENT_SETTING.to_owned(), words));
+    }
+    Ok(())
+}
+
+/// The setting with the placement rules of new pods.
+pub const PLACEMENT_SETTING: &str = "cluster-initial-placement-rules";
 
 /// The maximum name length. Host names are derived from the name by adding up to 15 characters.
 const NAME_MAX: usize = 48;

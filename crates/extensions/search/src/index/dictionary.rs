@@ -189,7 +189,7 @@ mod tests {
         let same: Vec<_> = (0..=DocId::MAX).map(Some).collect();
         let packed = Dictionary::merge(&[(&growing, &same)], &Integers::default(), &|| ());
         let some = |documents: std::ops::RangeInclusive<DocId>| -> Vec<_> {
-            let is_retained = |one: &DocId| one % 5 != 0 && documents.contains(one);
+            let is_retained = |one: &DocId| !one.is_multiple_of(5) && documents.contains(one);
             same.iter().map(|one| one.filter(is_retained)).collect()
         };
         let numbers = [0..=999, 1_000..=1_999, 2_000..=DocId::MAX].map(some);

@@ -353,6 +353,12 @@ pub(crate) fn node_name(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     Ok(word.to_vec())
 }
 
+/// Validates placement rules. Presets stay as they are written.
+pub(crate) fn placement_rules(words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, ValueError> {
+    placement::Rules::from_arguments(words)?;
+    Ok(words.to_vec())
+}
+
 pub(crate) fn ipv4(word: &[u8]) -> Result<Vec<u8>, ValueError> {
     ip::<Ipv4Addr>(word, "Invalid IPv4 address")
 }

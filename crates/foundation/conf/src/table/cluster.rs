@@ -8,6 +8,13 @@ macro_rules! cluster_settings {
         /// Forwards commands for keys on other nodes to those nodes, so that clients without cluster support can use
         /// any node.
         cluster_forward: Flag = Row::flag("cluster-forward", false).hidden();
+        /// Number of databases of a node that has no `cluster-config-file` yet, if `cluster-databases` is 1. The node retains it,
+        /// unless it joins a cluster with one database.
+        cluster_initial_databases: Number = Row::number("cluster-initial-databases", 1, 1, 1 << 16).immutable().hidden();
+        /// Placement rules and presets of a node that has no `cluster-config-file` yet. A node that joins a cluster takes the
+        /// rules of that cluster instead.
+        cluster_initial_placement_rules: List =
+            Row::list("cluster-initial-placement-rules", &[], parse::placement_rules).immutable().hidden();
         /// Lets Redis 8 nodes import slots from this node with the cluster's internal secret, without a password.
         cluster_allow_internal_auth: Flag = Row::flag("cluster-allow-internal-auth", false).hidden();
         /// File in which the node stores the cluster state.

@@ -15,6 +15,9 @@ macro_rules! network_settings {
         /// Like `endpoint-port`, for TLS connections.
         endpoint_tls_port: Number = Row::number("endpoint-tls-port", 0, 0, 65535)
             .acts(&[Program(Certificates), Program(Port)]).hidden();
+        /// Runs a transaction without WATCH whose keys are in several slots as one transaction per slot, instead of refusing it.
+        /// It is then not atomic.
+        endpoint_split_transactions: Flag = Row::flag("endpoint-split-transactions", false).hidden();
         /// Path of a Unix socket to listen on. An empty value disables the socket.
         unixsocket: Text = Row::text("unixsocket", "").immutable();
         /// Permissions of the Unix socket, in octal. With 0, the umask determines them.

@@ -46,8 +46,8 @@ macro_rules! valkey_settings {
         /// Completion vector (interrupt) for RDMA connections. -1 means any vector.
         rdma_completion_vector: Number = Row::number("rdma-completion-vector", -1, -1, 1024)
             .foreign(&["rdma-comp-vector"]).immutable().hidden().not_built(Part::Rdma);
-        /// Number of databases in cluster mode. Either all nodes must use 1, or all nodes must use more than 1. An
-        /// existing node cannot switch between the two.
+        /// Number of databases in cluster mode. Either all nodes must use 1, or all nodes must use more than 1. A
+        /// member cannot switch between the two, but an empty node with 1 gets `databases` when it joins a cluster with several.
         cluster_databases: Number =
             Row::number("cluster-databases", 1, 1, 1 << 30).immutable().hidden();
         /// Maximum duration of a manual failover, in milliseconds.

@@ -88,6 +88,12 @@ impl Cluster {
         if is_any(|one| matches!(one, Move::To(_))) {
             return Err("Slots are being manually migrated".to_owned());
         }
+        if self.placement.change.is_some() {
+            return Err(
+                "The placement rules are changing, and not all nodes have the new ones yet"
+                    .to_owned(),
+            );
+        }
         Ok(())
     }
 

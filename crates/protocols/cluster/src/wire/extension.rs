@@ -31,6 +31,10 @@ const MOVES: u16 = 0x5244;
 const VERSIONS: u16 = 0x5245;
 /// The type of [`Extension::History`].
 const HISTORY: u16 = 0x5246;
+/// The type of [`Extension::Rules`].
+const RULES: u16 = 0x5247;
+/// The type of [`Extension::Overrides`].
+const OVERRIDES: u16 = 0x5248;
 /// The type of [`Extension::Grant`].
 const GRANT: u16 = 0x5250;
 
@@ -90,6 +94,10 @@ pub enum Extension {
     History(Box<History>),
     /// A grant whose outcome is unknown: the name, the target, the epoch (u64) and the slot bitmap. Sent only to Redoubt nodes.
     Grant(Grant),
+    /// The text of the sender's placement rules, if it has any.
+    Rules(String),
+    /// The digest of the settings and users that were changed through the endpoint, if there are any. Sent only to Redoubt nodes.
+    Overrides(u64),
     /// An extension that this node does not use. Its data is discarded.
     Unknown(u16),
 }
@@ -125,6 +133,10 @@ impl Extension {
             7 => Extension::ClientTlsPort(data.u16()?),
             8 => Extension::Zone(data.text()),
             GRANT => Extension::Grant(read_grant(data)?),
+            RULES => Extension::Rules(
+                str::from_utf8(data.rest()).ok()?.trim_end_matches('\0').to_owned(),
+            ),
+            OVERRIDES => Extension::Overrides(data.u64()?),
             MOVES => Extension::Moves(read_moves(data)),
             HISTORY => Extension::History(Box::new(History::read(data)?)),
             VERSIONS => Extension::Versions(read_versions(data)?),
@@ -150,6 +162,8 @@ impl Extension {
             Extension::Versions(all) => (VERSIONS, all.0.iter().flat_map(encode_range).collect()),
             Extension::History(history) => (HISTORY, history.to_bytes()),
             Extension::Grant(grant) => (GRANT, encode_grant(grant)),
+            Extension::Rules(text) => (RULES, text.as_str().into()),
+            Extension::Overrides(digest) => (OVERRIDES, digest.to_be_bytes().into()),
             Extension::Unknown(kind) => (*kind, Vec::new()),
         };
         let len = HEAD_BYTES + data.len().next_multiple_of(HEAD_BYTES);

@@ -85,6 +85,8 @@ impl MessageFlags {
     pub const REWOUND: MessageFlags = MessageFlags(1 << 12);
     /// The receiver is a replica whose data is recent enough to replace its failing primary. Specific to Redoubt.
     pub const RECENT_DATA: MessageFlags = MessageFlags(1 << 11);
+    /// The sender supports placement rules, and announces its own in every heartbeat. Specific to Redoubt.
+    pub const RULES: MessageFlags = MessageFlags(1 << 10);
     /// The sender is a recovered lossless primary that may still adopt slots. Specific to Redoubt.
     pub const RECOVERING: MessageFlags = MessageFlags(1 << 9);
     /// This PONG replies to a ping, although its sender has opened the connection. Specific to Redoubt.

@@ -184,7 +184,7 @@ impl<'a> Input<'a> {
         self.0.is_empty()
     }
 
-    fn rest(&mut self) -> &'a [u8] {
+    pub(super) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
 

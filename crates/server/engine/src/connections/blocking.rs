@@ -12,6 +12,7 @@
 use crate::args::{OwnedRequest, Request};
 use crate::budget::uncounted::Uncounted;
 use crate::connections::client::ClientInfo;
+use crate::connections::pollers::Pollers;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use keyspace::DbId;
@@ -25,7 +26,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use values::Kind;
 
 /// A database index and a key.
-pub(crate) type DbKey = (DbId, Box<[u8]>);
+pub type DbKey = (DbId, Box<[u8]>);
 
 /// The reply that a blocked client receives on timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -230,6 +231,13 @@ struct State {
     by_key: HashMap<DbKey, Queue>,
     by_client: HashMap<u64, (Ticket, Arc<Waiter>)>,
     last_ticket: Ticket,
+    pollers: Pollers,
+}
+
+impl State {
+    fn len(&self) -> usize {
+        self.by_client.len() + self.pollers.len()
+    }
 }
 
 /// A sequence number, starting at 1, that gives the arrival order of waiters.
@@ -261,7 +269,7 @@ impl Default for Waiters {
 }
 
 impl Waiters {
-    /// Returns whether there are any waiters. Costs one load, and is exact for keys that the caller has locked.
+    /// Returns whether there are any waiters or pollers. Costs one load, and is exact for keys that the caller has locked.
     #[inline]
     pub fn any(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
@@ -278,7 +286,7 @@ impl Waiters {
             queue.deletion_waiters += usize::from(waiting.wakes_on_delete);
         }
         state.by_client.insert(waiting.client.id, (ticket, Arc::clone(waiting)));
-        self.count.store(state.by_client.len(), Ordering::Release);
+        self.count.store(state.len(), Ordering::Release);
     }
 
     /// Removes a waiter that the caller has claimed. Takes O(log N) per key with N waiters, if the waiter is near
@@ -298,7 +306,7 @@ impl Waiters {
                 }
             }
         }
-        self.count.store(state.by_client.len(), Ordering::Release);
+        self.count.store(state.len(), Ordering::Release);
     }
 
     /// Returns the first waiter for `key` whose ticket is greater than `after`. Pass 0 to start at the front.
@@ -321,14 +329,35 @@ impl Waiters {
         queue.into_iter().flat_map(|queue| &queue.waiters).map(|(_, one)| Arc::clone(one)).collect()
     }
 
-    /// Returns whether any client is blocked on `key`.
+    /// Returns whether `key` has waiters or pollers.
     pub(crate) fn has_key(&self, key: &DbKey) -> bool {
-        self.state.lock().by_key.contains_key(key)
+        let state = self.state.lock();
+        state.by_key.contains_key(key) || state.pollers.has(key)
     }
 
-    /// Returns all keys that have waiters.
+    /// Returns all keys that have waiters or pollers.
     pub(crate) fn keys(&self) -> Vec<DbKey> {
-        self.state.lock().by_key.keys().cloned().collect()
+        let state = self.state.lock();
+        state.by_key.keys().chain(state.pollers.keys()).cloned().collect()
+    }
+
+    /// Registers the poll link `link` for `keys`, which it has found empty. The caller must hold their locks.
+    pub(crate) fn add_poller(&self, keys: impl Iterator<Item = DbKey>, link: u64) {
+        let now = base::clock::monotonic();
+        self.with_pollers(|pollers| keys.for_each(|key| pollers.add(key, link, now)));
+    }
+
+    /// Returns whether `key` has pollers.
+    pub(crate) fn has_pollers(&self, key: &DbKey) -> bool {
+        self.state.lock().pollers.has(key)
+    }
+
+    /// Calls `action` with the pollers.
+    pub(super) fn with_pollers<T>(&self, action: impl FnOnce(&mut Pollers) -> T) -> T {
+        let state = &mut *self.state.lock();
+        let result = action(&mut state.pollers);
+        self.count.store(state.len(), Ordering::Release);
+        result
     }
 
     /// Returns the waiter of a client.

@@ -228,6 +228,8 @@ pub struct Session {
     pub(crate) rerun_bytes: usize,
     /// The primary could not run the current request with the user's rights, so it is not forwarded again.
     pub runs_locally: bool,
+    /// The current script or transaction is forwarded, even if this node owns its slot.
+    pub is_forwarded_next: bool,
     /// Inside EXEC.
     pub executing: bool,
     /// This is a temporary session for a blocked client, whose request runs on the thread that made a key ready.
@@ -281,6 +283,7 @@ impl Session {
             cold_lease: None,
             rerun_bytes: 0,
             runs_locally: false,
+            is_forwarded_next: false,
             executing: false,
             served: false,
             script_us: None,

@@ -9,13 +9,21 @@ pub struct KeyLocation {
     pub hash: u64,
     /// The key's slot.
     pub slot: Slot,
+    /// The version of the placement rules that have given that slot.
+    pub(crate) rules_version: u32,
 }
 
 impl KeyLocation {
     /// Computes the location of `key`.
     #[inline]
     pub fn of(key: &[u8]) -> KeyLocation {
-        KeyLocation { hash: Keyspace::hash(key), slot: Slot::of(key) }
+        let rules_version = Slot::rules_version();
+        KeyLocation { hash: Keyspace::hash(key), slot: Slot::of(key), rules_version }
+    }
+
+    /// Returns the location of `key`, whose slot under the installed rules is known.
+    pub fn in_slot(key: &[u8], slot: Slot) -> KeyLocation {
+        KeyLocation { hash: Keyspace::hash(key), slot, rules_version: Slot::rules_version() }
     }
 
     /// Returns the location of `key`, reusing that of `first` if it is the same argument.

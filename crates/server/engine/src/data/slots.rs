@@ -11,13 +11,17 @@ mod change;
 mod compatibility;
 mod export;
 mod routing;
+mod rules;
 mod script;
 mod stage;
 mod usage;
 
 pub use export::{ExportError, KeyBatch, SerializedKey};
 pub(crate) use routing::{all_named, crosses_databases, named, named_in};
-pub(crate) use script::{SlotScope, error_for_script};
+pub use rules::MovingKeys;
+pub use rules::quoted;
+pub(crate) use rules::remedy;
+pub(crate) use script::{OUT_OF_SCOPE, SlotScope, error_after_rollback, error_for_script};
 pub use stage::KeysOfSlot;
 pub use usage::{Usage, Usages};
 
@@ -41,6 +45,8 @@ pub struct Slots {
     stable: [AtomicU64; SLOT_COUNT / WORD_BITS],
     /// The stable slots belong to this node's primary.
     of_primary: AtomicBool,
+    /// The placement rules are changing, so even a key in a stable slot may be refused.
+    has_previous_rules: AtomicBool,
     /// Per-slot usage statistics.
     pub usages: Usages,
     /// Commands on some slots are paused.
@@ -55,6 +61,7 @@ impl Default for Slots {
             version: AtomicU64::new(0),
             stable: [const { AtomicU64::new(0) }; SLOT_COUNT / WORD_BITS],
             of_primary: AtomicBool::new(false),
+            has_previous_rules: AtomicBool::new(false),
             usages: Usages::default(),
             holds: AtomicBool::new(false),
         }
@@ -88,6 +95,7 @@ impl Slots {
             word.store(bits, Ordering::Relaxed);
         }
         self.of_primary.store(routes.primary.is_some(), Ordering::Relaxed);
+        self.has_previous_rules.store(routes.previous_rules.is_some(), Ordering::Relaxed);
         self.holds.store(!routes.held.is_empty(), Ordering::Relaxed);
         *current = Arc::clone(routes);
         self.version.fetch_add(1, Ordering::Release);

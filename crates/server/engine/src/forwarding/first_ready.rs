@@ -1,7 +1,8 @@
 //! A pop from the first of several queues in different slots, such as BRPOP.
 //!
 //! The slots are tried one after the other, in the order of the keys, so at most one pop is in progress and nothing has to be
-//! put back. If all queues are empty, a blocking command waits for a change of any of them, and tries again.
+//! put back. If all queues are empty, a blocking command waits until a node [wakes](crate::connections::pollers) it for one
+//! of them, and then tries only that one.
 
 use super::encoding;
 use super::key_list::KeyList;
@@ -10,11 +11,14 @@ use super::part::{Destination, LinkKind, Part, Reply, Route};
 use crate::gates::Admission;
 use base::{Millis, clock};
 use spec::Flag;
+use std::collections::BTreeSet;
 
 pub(crate) struct FirstReady {
     attempts: Vec<Part>,
-    /// The index of the next attempt.
-    next: usize,
+    /// The indexes of the attempts to make before the next wait.
+    due: BTreeSet<usize>,
+    /// The reply for empty queues, as the last attempt has returned it.
+    null: Option<Reply>,
     /// The monotonic time at which the client receives the null reply, or `None` to wait forever.
     deadline: Option<Millis>,
 }
@@ -37,11 +41,8 @@ impl FirstReady {
             route: Route { destination: Destination::Slot(slot), ..route.clone() },
             request: keys.encode(indexes),
         };
-        Some(FirstReady {
-            attempts: keys.runs().into_iter().map(attempt).collect(),
-            next: 0,
-            deadline,
-        })
+        let attempts: Vec<Part> = keys.runs().into_iter().map(attempt).collect();
+        Some(FirstReady { due: (0..attempts.len()).collect(), attempts, null: None, deadline })
     }
 }
 
@@ -55,17 +56,29 @@ fn deadline_after(seconds: &[u8]) -> Option<Millis> {
 
 impl Operation for FirstReady {
     fn parts(&mut self, _round: &Round<'_>) -> Vec<Part> {
-        self.attempts.get(self.next).cloned().into_iter().collect()
+        self.due.pop_first().and_then(|at| self.attempts.get(at)).cloned().into_iter().collect()
     }
 
     fn combine(&mut self, _round: &Round<'_>, mut replies: Vec<Reply>) -> Step {
-        let Some(reply) = replies.pop() else { return Step::Disconnect };
-        self.next = (self.next + 1) % self.attempts.len();
-        match self.next {
-            _ if !reply.is_null() => Step::Done(reply),
-            0 if self.deadline.is_some_and(|at| at <= clock::monotonic()) => Step::Done(reply),
-            0 => Step::Poll(self.deadline),
-            _ => Step::Again,
+        match replies.pop() {
+            Some(reply) if !reply.is_null() => return Step::Done(reply),
+            reply => self.null = reply.or(self.null.take()),
         }
+        if !self.due.is_empty() {
+            Step::Again
+        } else if self.deadline.is_some_and(|at| at <= clock::monotonic()) {
+            self.null.take().map_or(Step::Disconnect, Step::Done)
+        } else {
+            Step::Poll(self.deadline)
+        }
+    }
+
+    fn resume(&mut self, changed: Option<&[u16]>) {
+        let has_changed = |part: &Part| match (changed, &part.route.destination) {
+            (Some(slots), Destination::Slot(slot)) => slots.contains(slot),
+            _ => true,
+        };
+        let attempts = self.attempts.iter().enumerate();
+        self.due = attempts.filter(|(_, part)| has_changed(part)).map(|(at, _)| at).collect();
     }
 }

@@ -24,7 +24,7 @@ pub enum Reach {
     AllPrimaries,
     /// All nodes that are running.
     RunningNodes,
-    /// Like `RunningNodes`, without this node. A node that returns an error is skipped.
+    /// Like `RunningNodes`, without this node. A node that returns an error or is slow to reply is skipped.
     OtherNodes,
     /// All nodes.
     AllNodes,
@@ -98,16 +98,8 @@ impl Gather {
 
     /// Adds to the `error` of one node that a write has run on others, if it has.
     fn with_effects(&self, error: Reply) -> Reply {
-        match error.error_text().filter(|_| self.writes && !self.replies.is_empty()) {
-            Some(text) => {
-                let text = String::from_utf8_lossy(text);
-                Reply::error(&format!(
-                    "{}. Other nodes have run the command",
-                    text.trim_end_matches('.')
-                ))
-            }
-            None => error,
-        }
+        let has_run = self.writes && !self.replies.is_empty() && !error.has_unknown_outcome();
+        if has_run { error.with_remark("Other nodes have run the command") } else { error }
     }
 
     fn part(&self, destination: Destination, slots: &SlotSet) -> Part {
@@ -122,7 +114,7 @@ impl Gather {
             route.shape = Shape::Prefixed;
         }
         if self.reach == Reach::OtherNodes {
-            route.link = LinkKind::Shared;
+            route.link = LinkKind::Optional;
         }
         request.extend_from_slice(&self.request);
         Part { route, request }

@@ -24,6 +24,10 @@ pub trait Operation: Send {
     /// Ends a round, given the replies in the order of its parts.
     fn combine(&mut self, round: &Round<'_>, replies: Vec<Reply>) -> Step;
 
+    /// Ends a [`Step::Poll`]. `changed` has the slots for which poll links have reported a change, or is `None` if any may
+    /// have changed.
+    fn resume(&mut self, _changed: Option<&[u16]>) {}
+
     /// Returns whether [`Operation::combine`] must not run on an event loop, however small the replies are.
     fn needs_staging_node(&self) -> bool {
         false
@@ -105,6 +109,11 @@ impl Forward {
             part.route.needs.client_login = self.fallback == Fallback::Disconnect;
         }
         parts
+    }
+
+    /// See [`Operation::resume`].
+    pub fn resume(&mut self, changed: Option<&[u16]>) {
+        self.operation.resume(changed);
     }
 
     /// See [`Operation::needs_staging_node`].

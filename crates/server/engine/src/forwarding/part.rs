@@ -42,12 +42,21 @@ pub enum Destination {
 pub enum LinkKind {
     /// Other clients use the link too, so the part must not block or change its state.
     Shared,
+    /// A shared link for queries whose reply may be omitted. They fail at once while their node is slow to reply.
+    Optional,
     /// The link belongs to the client while it needs it.
     Private,
     /// A private link on which a blocking command does not block. The node sends a push when one of its keys changes.
     Poll,
     /// A private link with the client's subscriptions, for the messages that only their origin publishes.
     Mirror,
+}
+
+impl LinkKind {
+    /// Returns whether several clients use such a link at the same time.
+    pub fn is_shared(self) -> bool {
+        matches!(self, LinkKind::Shared | LinkKind::Optional)
+    }
 }
 
 /// The commands of a part, and which reply counts.
@@ -175,13 +184,53 @@ impl Reply {
         matches!(&self.0[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
     }
 
+    /// Adds the sentence `remark` to an error reply.
+    pub(crate) fn with_remark(self, remark: &str) -> Reply {
+        let text = self.error_text().map(String::from_utf8_lossy);
+        let remarked =
+            text.map(|text| Reply::error(&format!("{}. {remark}", text.trim_end_matches('.'))));
+        remarked.unwrap_or(self)
+    }
+
+    /// Returns the elements of an array reply, each as it was sent.
+    pub(crate) fn elements(&self) -> Vec<Reply> {
+        let header =
+            self.0.iter().position(|byte| *byte == b'\n').filter(|_| self.0.starts_with(b"*"));
+        let mut rest = header.map_or(&[][..], |end| &self.0[end + 1..]);
+        let mut decoder = resp::Decoder::new();
+        let next = || Some(Reply(rest.split_off(..decoder.measure(rest).ok()??)?.to_vec()));
+        std::iter::from_fn(next).collect()
+    }
+
+    /// Returns the error that [`mark_script_error`] has marked in `frame`, as the script has returned it.
+    #[inline]
+    pub fn of_script(frame: &[u8]) -> Option<Reply> {
+        let text = frame.strip_prefix(b"!")?.splitn(2, |byte| *byte == b'\n').nth(1)?;
+        Some(Reply([b"-", text].concat()))
+    }
+
     /// Decodes the reply, which its link has validated.
     pub(crate) fn value(&self) -> Value {
         resp::decode(&self.0).ok().flatten().map_or(Value::Null, |(value, _)| value)
     }
 }
 
-/// Removes and returns the first error among `replies`.
+/// Marks the error that a script has returned on a link, from `start` in `out`, if it looks like one after which the link
+/// sends the script again. The mark is the form of a blob error, which a node uses for nothing else.
+pub(crate) fn mark_script_error(out: &mut Vec<u8>, start: usize) {
+    let Some(text) = out[start..].strip_prefix(b"-") else { return };
+    if ["MOVED ", "ASK "]
+        .iter()
+        .chain(&TRANSIENT_CODES)
+        .any(|code| text.starts_with(code.as_bytes()))
+    {
+        let header = format!("!{}\r\n", text.len().saturating_sub(2));
+        out.splice(start..=start, header.into_bytes());
+    }
+}
+
+/// Removes and returns an error among `replies`: one whose outcome is unknown, or else the first.
 pub(crate) fn take_error(replies: &mut Vec<Reply>) -> Option<Reply> {
-    Some(replies.swap_remove(replies.iter().position(Reply::is_error)?))
+    let unknown = replies.iter().position(Reply::has_unknown_outcome);
+    Some(replies.swap_remove(unknown.or_else(|| replies.iter().position(Reply::is_error))?))
 }

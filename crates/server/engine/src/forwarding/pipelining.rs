@@ -1,7 +1,8 @@
 //! Decides which requests may start while earlier forwarded requests of their connection have no reply.
 //!
 //! Only commands with keys in one slot are pipelined. All requests for a slot take the same path while the routing table is
-//! unchanged, so they run in their order. Any other command waits for all earlier replies.
+//! unchanged, so they run in their order. Any other command waits for all earlier replies. So does a push after a write to
+//! another slot, because the client that it wakes expects to see that write.
 
 use super::encoding;
 use super::part::{Destination, Route};
@@ -27,6 +28,40 @@ pub enum Pipelining {
     Later,
 }
 
+/// The slots that the pipelined requests in progress may change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WrittenSlots {
+    /// No request writes.
+    #[default]
+    None,
+    /// Only this slot.
+    One(u16),
+    /// More than one slot.
+    Several,
+}
+
+impl WrittenSlots {
+    /// Returns these slots together with `slot`.
+    #[inline]
+    #[must_use]
+    pub fn with(self, slot: u16) -> WrittenSlots {
+        match self {
+            WrittenSlots::None => WrittenSlots::One(slot),
+            WrittenSlots::One(only) if only == slot => self,
+            _ => WrittenSlots::Several,
+        }
+    }
+}
+
+/// The state of a client's pipeline.
+#[derive(Clone, Copy, Debug)]
+pub struct Pipeline {
+    /// The slots that the requests in progress may change.
+    pub written: WrittenSlots,
+    /// The request is sent on a link even if this node owns its slot.
+    pub avoids_event_loop: bool,
+}
+
 impl Node {
     /// Decides about a request of a client that has forwarded before. `first` is the slot of its first key.
     #[inline]
@@ -35,6 +70,7 @@ impl Node {
         session: &Session,
         (command, request, first): (&CommandEntry, Request<'_>, Slot),
         routes: &Routes,
+        pipeline: Pipeline,
     ) -> Pipelining {
         let is_in_default_state = session.queue.is_none()
             && session.reply_mode == ReplyMode::On
@@ -51,16 +87,19 @@ impl Node {
         let destination = if self.data().slots().is_on() {
             let slot = if command.is_one_key { Some(first) } else { only_slot(command, request) };
             let Some(Slot(slot)) = slot else { return Pipelining::Later };
+            if command.is_push && pipeline.written.with(slot) == WrittenSlots::Several {
+                return Pipelining::Later;
+            }
             match routes.owner(slot) {
-                Owner::Me => return Pipelining::Local,
-                Owner::Other(_)
+                Owner::Me if !pipeline.avoids_event_loop => return Pipelining::Local,
+                Owner::Me | Owner::Other(_)
                     if !routes.is_down
                         && !session.info.has(ClientFlag::ReadsReplicas)
                         && self.forwards_in_cluster(&session.info) =>
                 {
                     Destination::Slot(slot)
                 }
-                Owner::Other(_) | Owner::Unassigned => return Pipelining::Later,
+                Owner::Me | Owner::Other(_) | Owner::Unassigned => return Pipelining::Later,
             }
         } else if self.is_for_primary(&case)
             && self.can_forward_to_primary(session, command)

@@ -20,6 +20,8 @@ pub(crate) struct Streams {
     ids: Vec<Vec<u8>>,
     runs: Vec<(u16, Range<usize>)>,
     is_blocking: bool,
+    /// The last wait has ended without a change of any stream.
+    is_unchanged: bool,
     /// The monotonic time at which the client receives the null reply, or `None` to wait forever.
     deadline: Option<Millis>,
 }
@@ -45,7 +47,15 @@ impl Streams {
         // The first round reports an invalid timeout.
         let timeout = block.and_then(|text| resp::number::parse_u64(text)).filter(|ms| *ms > 0);
         let deadline = timeout.map(|ms| Millis(clock::monotonic().0.saturating_add(ms)));
-        Some(Streams { is_blocking: block.is_some(), deadline, head, keys, ids, runs })
+        Some(Streams {
+            is_blocking: block.is_some(),
+            is_unchanged: false,
+            deadline,
+            head,
+            keys,
+            ids,
+            runs,
+        })
     }
 
     /// Returns the indexes of the IDs that the next round must resolve.
@@ -70,6 +80,9 @@ fn first_id(reply: &Value) -> Option<&[u8]> {
 
 impl Operation for Streams {
     fn parts(&mut self, _round: &Round<'_>) -> Vec<Part> {
+        if self.is_unchanged {
+            return Vec::new();
+        }
         let last_entry = |at: usize| Part {
             route: Route::new(Destination::Slot(Slot::of(&self.keys[at]).0), LinkKind::Shared),
             request: resp::command(&[&self.head[0][..], b"STREAMS", &self.keys[at], b"+"]),
@@ -89,6 +102,11 @@ impl Operation for Streams {
             Part { route, request: resp::command(&[&self.head[..], keys, ids].concat()) }
         };
         self.runs.iter().map(read).collect()
+    }
+
+    fn resume(&mut self, changed: Option<&[u16]>) {
+        let has_changed = |slots: &[u16]| self.runs.iter().any(|(slot, _)| slots.contains(slot));
+        self.is_unchanged = !changed.is_none_or(has_changed);
     }
 
     fn combine(&mut self, round: &Round<'_>, mut replies: Vec<Reply>) -> Step {

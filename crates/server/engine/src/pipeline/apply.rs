@@ -112,7 +112,8 @@ impl Worker<'_> {
         raw: &[u8],
         current: &dyn Fn() -> bool,
     ) -> ApplyResult {
-        let request = (request, *prepared);
+        let request =
+            (request, if prepared.is_outdated() { self.prepare(request) } else { *prepared });
         let ran = catch_unwind(AssertUnwindSafe(|| self.step(session, request, raw, current)));
         let result = ran.unwrap_or_else(|_| {
             self.recover(session);

@@ -202,10 +202,12 @@ impl Call<'_, '_> {
 
     /// Records the keys that a tracking connection has read.
     #[cold]
-    fn track(&self, command: &'static CommandEntry, request: Request<'_>, outcome: &Outcome) {
+    fn track(&mut self, command: &'static CommandEntry, request: Request<'_>, outcome: &Outcome) {
+        if self.session.info.has(ClientFlag::Polls) && command.flags.has(Flag::Write) {
+            return self.note_poll(command, request);
+        }
         let session = &*self.session;
-        let is_tracked = command.flags.has(Flag::ReadOnly) || session.info.has(ClientFlag::Polls);
-        if is_tracked && !matches!(outcome, Outcome::Blocked) {
+        if command.flags.has(Flag::ReadOnly) && !matches!(outcome, Outcome::Blocked) {
             let keys = command.keys(request).map(|(_, key)| key);
             let connections = self.worker.node.connections();
             let tracking = connections.tracking();
@@ -220,6 +222,17 @@ impl Call<'_, '_> {
         let ends = session.queue.is_none() && !session.executing;
         if ends && !command.flags.has(Flag::KeepsCaching) {
             session.info.remove_tracking(tracking::flag::CACHING);
+        }
+    }
+
+    /// Registers a poll link whose pop has found nothing. Otherwise passes on its turns for the queues that it has not reached.
+    fn note_poll(&mut self, command: &'static CommandEntry, request: Request<'_>) {
+        let (db, keys) = (self.session.db, command.keys(request).map(|(_, key)| key));
+        if self.worker.effects.dirty() == 0 {
+            let waiters = self.worker.node.connections().waiters();
+            waiters.add_poller(keys.map(|key| (db, key.into())), self.session.info.id);
+        } else if command.keys(request).nth(1).is_some() {
+            keys.for_each(|key| self.worker.effects.waited_for(db, key));
         }
     }
 

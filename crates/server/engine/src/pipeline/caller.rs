@@ -10,10 +10,11 @@ use crate::args::Request;
 use crate::budget::{Exceeded, Uncounted};
 use crate::command::{CommandEntry, Scope};
 use crate::connections::accounts;
-use crate::data::slots::{SlotScope, error_for_script};
+use crate::connections::client::ClientFlag;
+use crate::data::slots::{OUT_OF_SCOPE, SlotScope, error_after_rollback, error_for_script};
 use crate::debug_switches::DebugSwitch;
 use crate::error::CommandError;
-use crate::gates::{Admission, Verdict};
+use crate::gates::{Admission, Verdict, endpoint};
 use crate::keys::KeyLocation;
 use crate::memory::pressure::Overdraft;
 use crate::memory::usage;
@@ -23,10 +24,11 @@ use crate::scripts::interpreter::{self, ScriptHandle};
 use crate::scripts::long_scripts::{RunningGuard, RunningScript};
 use acl::{Context, Entry};
 use base::Millis;
-use cluster::Redirect;
+use cluster::{Owner, Redirect};
+use keyspace::Slot;
 use resp::reply::Writer;
 use scripting::{CommandArgs, DebuggerInput, Host, Level, Targets};
-use spec::Flag;
+use spec::{EndpointRoute, Flag};
 use std::thread;
 
 /// The error of a script that was killed before it wrote.
@@ -45,14 +47,21 @@ pub(super) enum AbortReason {
     Irreversible,
     /// SCRIPT KILL or FUNCTION KILL.
     Killed,
+    /// The script of an endpoint client needs another shard, so it is rolled back.
+    NotLocal,
 }
 
 /// The host and state of one script run.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Caller<'c, 'n> {
     /// A call with the script's own session and a buffer for one reply.
     pub(super) call: Call<'c, 'n>,
     /// The script and the request that runs it.
     pub(super) invocation: (&'c ScriptHandle, Request<'c>),
+    /// The keys that the request declares.
+    pub(super) declared: &'c [&'c [u8]],
+    /// The script is a request of its own that declares no key and has accessed none yet, so it can run on any shard.
+    pub(super) is_unbound: bool,
     /// The script's first key, which most of its commands use, and its location.
     pub(super) first: Option<(&'c [u8], KeyLocation)>,
     pub(super) only_reads: bool,
@@ -73,6 +82,8 @@ pub(super) struct Caller<'c, 'n> {
     /// Set on the script thread, from the first check for whether the script must stop.
     pub(super) shown: Option<RunningGuard<'n>>,
     pub(super) end: Option<AbortReason>,
+    /// The client's error after [`AbortReason::NotLocal`].
+    pub(super) not_local: Option<CommandError>,
     pub(super) memory: ScriptMemory,
 }
 
@@ -149,10 +160,106 @@ impl Caller<'_, '_> {
                     Some(AbortReason::Blocked)
                 }
                 Err(Obstacle::Linked) => Some(AbortReason::Irreversible),
-                Err(Obstacle::Refused(error)) => return Err(error_for_script(&error)),
+                Err(Obstacle::Refused(error)) => {
+                    return Err(self.redirect(command, request, &error));
+                }
             };
         }
+        self.check_undeclared_keys(command, request)
+    }
+
+    /// Refuses the undeclared keys of an endpoint client's script in a slot that is being imported key by key. The source may
+    /// still have them, and only declared keys have been routed accordingly.
+    fn check_undeclared_keys(
+        &mut self,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+    ) -> Result<(), CommandError> {
+        let data = self.call.worker.node.data();
+        if !data.reservations().has_open_slots()
+            || !self.call.session.info.has(ClientFlag::AllShards)
+        {
+            return Ok(());
+        }
+        let routes = data.slots().routes();
+        let is_declared = |key: &[u8]| self.declared.contains(&key);
+        let is_importing = |key: &[u8]| routes.owner(Slot::of(key).0) != Owner::Me;
+        if command.keys(request).any(|(_, key)| is_importing(key) && !is_declared(key)) {
+            return Err(self.redirect(
+                command,
+                request,
+                &CommandError::Redirect(Redirect::TryAgain),
+            ));
+        }
         Ok(())
+    }
+
+    /// Returns the error for a command whose keys this node does not serve. On the endpoint, it also aborts the script.
+    #[cold]
+    fn redirect(
+        &mut self,
+        command: &CommandEntry,
+        request: Request<'_>,
+        error: &CommandError,
+    ) -> CommandError {
+        if let CommandError::Redirect(redirect) = error {
+            let keys = command.keys(request).map(|(_, key)| key);
+            let declared = self.declared.first().copied();
+            // The endpoint follows the redirection, and runs the script again.
+            let is_followed = self.is_unbound && matches!(redirect, Redirect::Moved { .. });
+            self.abort_on_endpoint(|| {
+                if is_followed {
+                    error.clone()
+                } else {
+                    error_after_rollback(redirect, declared, keys)
+                }
+            });
+        }
+        error_for_script(error)
+    }
+
+    /// Stops the script of an endpoint client, which expects the result of a single server or an error that `pcall` cannot hide.
+    fn abort_on_endpoint(&mut self, error: impl FnOnce() -> CommandError) {
+        if self.end.is_none() && self.call.session.info.has(ClientFlag::AllShards) {
+            self.end = Some(AbortReason::NotLocal);
+            self.not_local = Some(error());
+        }
+    }
+
+    /// Checks that a cluster node can run `command` for the script.
+    fn admit_in_cluster(
+        &mut self,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+    ) -> Result<(), CommandError> {
+        self.await_slots(command, request)?;
+        let node = self.call.worker.node;
+        let case = Admission { node, session: self.call.session, command, request };
+        if let Err(error) = node.data().slots().admit_call(&case) {
+            return Err(self.redirect(command, request, &error));
+        }
+        if !self.reach.includes(command, request) {
+            self.redirect(command, request, &CommandError::Redirect(Redirect::CrossSlot));
+            return Err(CommandError::text(OUT_OF_SCOPE));
+        }
+        self.is_unbound = self.is_unbound && command.keys(request).next().is_none();
+        Ok(())
+    }
+
+    /// Checks that `command` would not cover only one shard for a client of the endpoint.
+    fn admit_on_endpoint(
+        &mut self,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+    ) -> Result<(), CommandError> {
+        let case =
+            Admission { node: self.call.worker.node, session: self.call.session, command, request };
+        let Some(Verdict::Refuse(error)) = endpoint::check(&case) else { return Ok(()) };
+        // A script may test for cluster mode with `pcall`.
+        if command.endpoint != EndpointRoute::Refused {
+            self.abort_on_endpoint(|| error.clone());
+        }
+        Err(error)
     }
 
     /// Adds the keys of `command` to the speculative execution.
@@ -195,6 +302,9 @@ impl Caller<'_, '_> {
             let text = "ERR Write commands are not allowed from read-only scripts.";
             return Err(CommandError::text(text));
         }
+        if command.endpoint != EndpointRoute::Local {
+            self.admit_on_endpoint(command, request)?;
+        }
         if self.checks_admission
             && let Verdict::Refuse(error) =
                 self.call.worker.check_admission(self.call.session, command, request)
@@ -207,9 +317,7 @@ impl Caller<'_, '_> {
             });
         }
         if node.data().slots().is_on() && !self.call.session.is_replaying {
-            self.await_slots(command, request)?;
-            let case = Admission { node, session: self.call.session, command, request };
-            node.data().slots().admit_call(&case, &mut self.reach)?;
+            self.admit_in_cluster(command, request)?;
         } else if node.examines_for_cluster() && !self.reach.includes(command, request) {
             node.mark_incompatible(self.call.session);
         }
@@ -259,7 +367,11 @@ impl Caller<'_, '_> {
                 return Err(CommandError::text(KILLED));
             }
             if node.data().reservations().holds_any() || base::clock::monotonic() > deadline {
-                return Err(error_for_script(&CommandError::Redirect(Redirect::TryAgain)));
+                return Err(self.redirect(
+                    command,
+                    request,
+                    &CommandError::Redirect(Redirect::TryAgain),
+                ));
             }
             self.call.worker.reader_slot.leave();
             thread::park_timeout(POLL_INTERVAL);

@@ -39,6 +39,9 @@ impl Worker<'_> {
             self.account(session, command, Request::new(&[], &[]), (true, 0));
             return self.answer_refusal(session, Some(command), &CommandError::ExecAbort, out);
         }
+        if let Some(outcome) = self.forward_if_requested(session, command, request, out) {
+            return outcome;
+        }
         if let Some(error) = self.exec_refusal(session) {
             return self.refuse(session, Some(command), &error, out);
         }
@@ -63,21 +66,24 @@ impl Worker<'_> {
             transaction::lock_plan(self.node, queue, session.watched.as_deref());
         let path = ExecutionPath::Transaction { follows_links };
         if all {
-            let ran = self.try_with_exclusive(self.changes_role(session, command), |worker, exclusive| {
-                // The node's state may have changed during the wait for the lock.
-                let refusal = match worker.check_admission(session, command, request) {
-                    Verdict::Pass => worker.exec_refusal(session),
-                    Verdict::Wait => return Outcome::Parked,
-                    Verdict::Refuse(error) => Some(error),
-                };
-                if let Some(error) = refusal {
-                    return worker.refuse(session, Some(command), &error, out);
-                }
-                let mut locks = LockSet::all(keyspace);
-                worker
-                    .call(session, &mut locks, Some(exclusive), out)
-                    .prepare_and_exec(path, command, request)
-            });
+            let ran = self.try_with_exclusive(
+                self.changes_role(session, command),
+                |worker, exclusive| {
+                    // The node's state may have changed during the wait for the lock.
+                    let refusal = match worker.check_admission(session, command, request) {
+                        Verdict::Pass => worker.exec_refusal(session),
+                        Verdict::Wait => return Outcome::Parked,
+                        Verdict::Refuse(error) => Some(error),
+                    };
+                    if let Some(error) = refusal {
+                        return worker.refuse(session, Some(command), &error, out);
+                    }
+                    let mut locks = LockSet::all(keyspace);
+                    worker
+                        .call(session, &mut locks, Some(exclusive), out)
+                        .prepare_and_exec(path, command, request)
+                },
+            );
             return ran.unwrap_or_else(|| self.await_exclusive(session, command, request, out));
         }
         let Some(mut locks) = LockSet::keys(keyspace, &mut shards) else { return Outcome::Parked };
@@ -121,6 +127,7 @@ impl Call<'_, '_> {
         let nothing = Request::new(&[], &[]);
         let (start, began_us) = (self.reply.len(), self.worker.clock_us);
         let asks_until = self.session.asks_until;
+        let db = self.session.db;
         let queue = transaction::take_queue(self.session).unwrap_or_default();
         // ASKING before MULTI also applies to the scripts in the transaction.
         self.session.asks_until = asks_until;
@@ -131,6 +138,12 @@ impl Call<'_, '_> {
         } else {
             self.run_queued(command, &queue)
         };
+        if let Some(error) = self.worker.not_local.take() {
+            self.worker.roll_back_reserved();
+            self.reply.truncate(start);
+            self.session.select(db);
+            return self.repeat_or_refuse(command, queue, watched.is_some(), &error);
+        }
         let outcome = match ran {
             Ok(outcome) => outcome,
             Err(Shortage(bytes)) => {
@@ -159,6 +172,25 @@ impl Call<'_, '_> {
         }
         self.finish();
         outcome
+    }
+
+    /// Handles a transaction that was rolled back, because one of its scripts has failed with `error`.
+    #[cold]
+    fn repeat_or_refuse(
+        &mut self,
+        command: &'static CommandEntry,
+        queue: Box<Queue>,
+        was_watching: bool,
+        error: &CommandError,
+    ) -> Outcome {
+        self.session.asks_until = 0;
+        if was_watching && matches!(error, CommandError::Redirect(_)) {
+            // The keys are no longer watched, so the client has to start again.
+            Writer::new(self.reply, self.session.protocol).null_array();
+            return Outcome::Done;
+        }
+        transaction::restore_queue(self.session, queue);
+        self.worker.refuse_on_script_thread(self.session, command, error, self.reply)
     }
 
     /// Calls `action` while the shards of the watched keys are locked.
@@ -257,6 +289,9 @@ impl Call<'_, '_> {
             };
             if matches!(one, Outcome::Close | Outcome::Abort | Outcome::Overflow) {
                 outcome = one;
+            }
+            if self.worker.not_local.is_some() {
+                break;
             }
             if has_only_read && self.worker.unmet_bytes > 0 {
                 self.session.executing = false;

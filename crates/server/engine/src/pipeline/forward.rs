@@ -9,7 +9,7 @@ use crate::connections::mailbox::Urgency;
 use crate::connections::session::{Blocked, Session};
 use crate::connections::{tracking, transaction};
 use crate::context::{Context, Outcome};
-use crate::data::slots::all_named;
+use crate::data::slots::{all_named, quoted, remedy};
 use crate::error::CommandError;
 use crate::forwarding::copies::OnCopies;
 use crate::forwarding::durability::RemoteWait;
@@ -17,6 +17,7 @@ use crate::forwarding::first_ready::FirstReady;
 use crate::forwarding::gather::Gather;
 use crate::forwarding::per_slot::PerSlot;
 use crate::forwarding::scan::Scan;
+use crate::forwarding::split_transaction::SplitTransaction;
 use crate::forwarding::streams::Streams;
 use crate::forwarding::{
     Destination, Fallback, Forward, LinkKind, Operation, Reach, Reply, encoding,
@@ -108,6 +109,32 @@ impl Worker<'_> {
             plan_in_cluster(&Admission { node: self.node, session, command, request }, legacy);
         let fallback = legacy.map_or(Fallback::None, |error| Fallback::Error(error.wire()));
         Some(self.follow_plan(plan, fallback, (session, command, request), out))
+    }
+
+    /// Forwards a script or transaction whose session requests that. Keys that this node watches keep a transaction on it.
+    #[inline]
+    pub(super) fn forward_if_requested(
+        &mut self,
+        session: &mut Session,
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        out: &mut Vec<u8>,
+    ) -> Option<Outcome> {
+        if !std::mem::take(&mut session.is_forwarded_next) || session.watches_locally() {
+            return None;
+        }
+        let case = Admission { node: self.node, session, command, request };
+        let is_empty = command.flags.has(Flag::RunsQueued) && all_named(&case).next().is_none();
+        if is_empty || self.node.local_command(session, command).is_some() {
+            return None;
+        }
+        self.forward_in_cluster(
+            session,
+            command,
+            request,
+            &CommandError::Redirect(Redirect::TryAgain),
+            out,
+        )
     }
 
     fn follow_plan(
@@ -329,7 +356,11 @@ fn plan_in_cluster(case: &Admission<'_>, legacy: Option<&CommandError>) -> Plan 
     let Slot(slot) = Slot::of(first);
     let other = keys.find(|key| Slot::of(key).0 != slot);
     let is_queued = session.queue.is_some() && !runs_queued;
+    let may_split = node.settings().endpoint_split_transactions.get()
+        && legacy.is_none()
+        && session.watched.is_none();
     let operation: Option<Box<dyn Operation>> = match (other, forwarding) {
+        (Some(_), Forwarding::PerSlot(_)) if is_queued && may_split => return Plan::Enqueue,
         (None, _) if is_queued => return Plan::Enqueue,
         (None, _) if watched.is_some_and(|watched| !watched.keys.is_empty()) => return Plan::Abort,
         (None, Forwarding::PerStream)
@@ -339,11 +370,15 @@ fn plan_in_cluster(case: &Admission<'_>, legacy: Option<&CommandError>) -> Plan 
             Some(Box::new(streams))
         }
         (None, _) => Some(Box::new(encoding::part(case, Destination::Slot(slot)))),
+        (Some(_), _) if runs_queued && may_split => {
+            return SplitTransaction::new(case)
+                .map_or_else(Plan::Refuse, |split| Plan::Forward(Box::new(split)));
+        }
         (Some(other), _) if runs_queued => {
-            return Plan::Refuse(cross_slot("a transaction", first, other));
+            return Plan::Refuse(cross_slot(case, first, other));
         }
         _ if is_queued => None,
-        (_, Forwarding::PerSlot(join)) => match PerSlot::new(case, join) {
+        (_, Forwarding::PerSlot(join)) => match PerSlot::new(case, (command, case.request), join) {
             Some(split) => Some(Box::new(split)),
             None => return Plan::Refuse(CommandError::Arity(command.full_name.clone())),
         },
@@ -355,22 +390,27 @@ fn plan_in_cluster(case: &Admission<'_>, legacy: Option<&CommandError>) -> Plan 
         (_, Forwarding::PerStream) => Streams::new(case).map(|streams| Box::new(streams) as _),
         _ => None,
     };
-    let subject = if is_queued { "a transaction" } else { "this command" };
-    operation.map_or_else(
-        || refuse(cross_slot(subject, first, other.unwrap_or_default())),
-        Plan::Forward,
-    )
+    operation
+        .map_or_else(|| refuse(cross_slot(case, first, other.unwrap_or_default())), Plan::Forward)
 }
 
-/// Returns the error for keys in several slots.
-fn cross_slot(subject: &str, first: &[u8], other: &[u8]) -> CommandError {
-    /// The bytes of a key that the error quotes.
-    const QUOTED_BYTES_MAX: usize = 128;
-    let [first, other] =
-        [first, other].map(|key| key[..key.len().min(QUOTED_BYTES_MAX)].escape_ascii());
+/// Returns the error for a request with the keys `first` and `other`, which are in different slots.
+fn cross_slot(case: &Admission<'_>, first: &[u8], other: &[u8]) -> CommandError {
+    let Admission { session, command, .. } = *case;
+    let subject = if session.queue.is_some() { "a transaction" } else { "this command" };
+    let is_splittable = command.flags.has(Flag::RunsQueued)
+        || session.queue.is_some()
+            && matches!(command.command.spec.forwarding, Forwarding::PerSlot(_));
+    let setting = if is_splittable && session.watched.is_none() {
+        ". If the transaction is only a pipeline, set endpoint-split-transactions"
+    } else {
+        ""
+    };
     CommandError::Text(format!(
-        "CROSSSLOT Keys in {subject} must hash to the same slot: '{first}' and '{other}' do not. Use a common hash tag, \
-         as in '{{user1}}:name' and '{{user1}}:city'"
+        "CROSSSLOT Keys in {subject} must hash to the same slot: '{}' and '{}' do not. {}{setting}",
+        quoted(first),
+        quoted(other),
+        remedy([first, other].into_iter())
     ))
 }
 

@@ -45,10 +45,10 @@ impl InternalClient {
         let mut session = Session::internal(node);
         session.db = db;
         let request = OwnedRequest::from_arguments(arguments.iter().map(Vec::as_slice));
-        let prepared = prepare(node.table(), request.request());
         let (mut reply, deadline) = (Vec::new(), clock::monotonic() + TIMEOUT);
         loop {
             worker.enter();
+            let prepared = prepare(node.table(), request.request());
             let outcome = worker.execute(&mut session, &prepared, request.request(), &mut reply);
             worker.leave();
             if !matches!(outcome, Outcome::Parked) || clock::monotonic() > deadline {

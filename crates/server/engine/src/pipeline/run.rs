@@ -93,6 +93,9 @@ impl Worker<'_> {
             }
             Err(error) => return self.refuse(session, prepared.command, &error, out),
         };
+        if prepared.is_outdated() {
+            return Outcome::Parked;
+        }
         self.begin_timing(command, prepared.next_is_same);
         self.update_own_gates(command);
         let case = Admission { node: self.node, session, command, request };
@@ -231,22 +234,23 @@ impl Worker<'_> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let ran = self.try_with_exclusive(self.changes_role(session, command), |worker, exclusive| {
-            // The node's state may have changed during the wait for the lock.
-            match worker.check_admission(session, command, request) {
-                Verdict::Pass => {}
-                Verdict::Wait => return Outcome::Parked,
-                Verdict::Refuse(error) => {
-                    return worker.refuse(session, Some(command), &error, out);
+        let ran =
+            self.try_with_exclusive(self.changes_role(session, command), |worker, exclusive| {
+                // The node's state may have changed during the wait for the lock.
+                match worker.check_admission(session, command, request) {
+                    Verdict::Pass => {}
+                    Verdict::Wait => return Outcome::Parked,
+                    Verdict::Refuse(error) => {
+                        return worker.refuse(session, Some(command), &error, out);
+                    }
                 }
-            }
-            let mut locks = LockSet::all(worker.node.data().keyspace());
-            let mut call = worker.call(session, &mut locks, Some(exclusive), out);
-            if let Err(obstacle) = call.prepare_keys(ExecutionPath::Single, command, request) {
-                return call.handle_obstacle(obstacle, command, request);
-            }
-            call.run_and_finish(command, request, None)
-        });
+                let mut locks = LockSet::all(worker.node.data().keyspace());
+                let mut call = worker.call(session, &mut locks, Some(exclusive), out);
+                if let Err(obstacle) = call.prepare_keys(ExecutionPath::Single, command, request) {
+                    return call.handle_obstacle(obstacle, command, request);
+                }
+                call.run_and_finish(command, request, None)
+            });
         ran.unwrap_or_else(|| self.await_exclusive(session, command, request, out))
     }
 

@@ -7,23 +7,25 @@
 //! runs there. So do all functions of a library whose variables have changed, because each thread has its own Lua state.
 //!
 //! A script's writes are logged when it finishes. As in Redis, an error stops the script but its earlier writes
-//! persist.
+//! persist. The exception is a script of an endpoint client that needs another shard, which is rolled back on either thread.
 
 use super::PreparedRequest;
 use super::call::Call;
 use super::caller::{AbortReason, Caller, KILLED, ScriptMemory};
 use super::deferral::UNRESERVED_REQUEST_BYTES;
-use super::key_checks::ExecutionPath;
+use super::key_checks::{ExecutionPath, Obstacle};
 use super::script_thread::SPECULATION_US_MAX;
 use super::worker::Worker;
 use crate::args::{Args, Request};
 use crate::budget::{Budget, Exceeded};
 use crate::command::CommandEntry;
+use crate::connections::client::ClientFlag;
 use crate::connections::session::Session;
 use crate::connections::tracking;
 use crate::context::Outcome;
 use crate::data::slots::SlotScope;
 use crate::error::CommandError;
+use crate::forwarding::mark_script_error;
 use crate::gates::{self, Admission};
 use crate::keys::KeyLocation;
 use crate::node::Node;
@@ -45,6 +47,8 @@ enum Halt {
     Restart(bool),
     /// The script has failed before its first change, and needs at least this much free memory. Its reply is the error.
     Shortage(usize),
+    /// The script of an endpoint client needs another shard, or a slot that is changing owner. It must be rolled back.
+    NotLocal(CommandError),
     /// The script was rejected.
     Refused(CommandError),
 }
@@ -67,6 +71,9 @@ impl Worker<'_> {
     ) -> Outcome {
         if session.debug.is_some() && !command.flags.has(Flag::CallsFunction) {
             return self.leave_with_script(session, command, request, out);
+        }
+        if let Some(outcome) = self.forward_if_requested(session, command, request, out) {
+            return outcome;
         }
         if self.awaits_rerun(session) {
             return Outcome::Parked;
@@ -96,7 +103,7 @@ impl Worker<'_> {
         }
         let speculation = call.speculate();
         let ran = speculation.call.script(command, request, first, &found);
-        if matches!(ran, Err(Halt::Restart(_) | Halt::Refused(_))) {
+        if matches!(ran, Err(Halt::Restart(_) | Halt::NotLocal(_) | Halt::Refused(_))) {
             speculation.roll_back();
         } else {
             drop(speculation);
@@ -105,6 +112,9 @@ impl Worker<'_> {
             program.send_to_script_thread(*always);
             drop(locks);
             return self.send_to_script_thread(session, command, request, out);
+        }
+        if let Err(Halt::NotLocal(error)) = ran {
+            return call.handle_obstacle(Obstacle::Refused(error), command, request);
         }
         let outcome = call.conclude(command, request, ran, mark);
         call.finish();
@@ -186,7 +196,7 @@ impl Worker<'_> {
 pub(super) type ScriptLookup = Result<Rc<ScriptHandle>, CommandError>;
 
 impl Call<'_, '_> {
-    /// Like [`Call::run`], but also runs scripts, without speculation.
+    /// Like [`Call::run`], but also runs scripts, without speculation. After one that must be rolled back, the worker has its error.
     pub(super) fn run_any(
         &mut self,
         command: &'static CommandEntry,
@@ -198,8 +208,14 @@ impl Call<'_, '_> {
         }
         let mark = (self.reply.len(), self.worker.clock_us);
         let found = self.worker.find_script(command, request);
-        let ran = self.script(command, request, first, &found);
-        self.conclude(command, request, ran, mark)
+        match self.script(command, request, first, &found) {
+            Err(Halt::NotLocal(error)) => {
+                self.reply.truncate(mark.0);
+                self.worker.not_local = Some(error);
+                Outcome::Done
+            }
+            ran => self.conclude(command, request, ran, mark),
+        }
     }
 
     /// Runs a script and appends its reply. Returns the slot that it accessed, if it is restricted to one slot.
@@ -273,6 +289,8 @@ impl Call<'_, '_> {
                 reply: &mut reply,
             },
             invocation: (program, request),
+            declared: words.0,
+            is_unbound: words.0.is_empty() && !self.session.executing,
             first,
             only_reads,
             // A replica must run whatever its primary has run.
@@ -285,6 +303,7 @@ impl Call<'_, '_> {
             yielder: Yielder::default(),
             shown: None,
             end: None,
+            not_local: None,
             memory: ScriptMemory::default(),
         };
         let mut out = Writer::limited(self.reply, self.session.protocol, budget);
@@ -304,6 +323,9 @@ impl Call<'_, '_> {
             return Err(Halt::Restart(end == AbortReason::Irreversible));
         }
         host.note_refused();
+        if let Some(error) = host.not_local.take() {
+            return Err(Halt::NotLocal(error));
+        }
         host.call.retain_script_reply();
         let is_repeatable = !host.has_effects && !has_changed_library && host.end.is_none();
         if host.end == Some(AbortReason::Killed) {
@@ -385,8 +407,13 @@ impl Call<'_, '_> {
                 self.worker.unmet_bytes = bytes;
                 None
             }
-            Ok(_) => None,
-            Err(Halt::Refused(error)) => Some(error),
+            Ok(_) => {
+                if is_request && self.session.info.has(ClientFlag::Forwarder) {
+                    mark_script_error(self.reply, start);
+                }
+                None
+            }
+            Err(Halt::Refused(error) | Halt::NotLocal(error)) => Some(error),
             Err(Halt::Restart(_)) => Some(CommandError::Internal),
         };
         if let Some(error) = refusal {
@@ -403,7 +430,7 @@ impl Call<'_, '_> {
         // The duration of the script includes its commands.
         self.worker.clock_us = began_us;
         let (failed, reply_bytes) =
-            (self.reply.get(start) == Some(&b'-'), self.reply.len() - start);
+            (matches!(self.reply.get(start), Some(b'-' | b'!')), self.reply.len() - start);
         self.worker.account(self.session, command, request, (failed, reply_bytes));
         if self.worker.node.telemetry().counts_slots() && is_request {
             let slot = touched.or_else(|| Node::slot_of(command, request));

@@ -19,6 +19,7 @@ use super::worker::Worker;
 use crate::args::Request;
 use crate::command::{CommandEntry, Scope};
 use crate::connections::blocking::{Wait, Waiter};
+use crate::connections::client::ClientFlag;
 use crate::connections::mailbox::Answer;
 use crate::connections::session::{Blocked, Session};
 use crate::context::Outcome;
@@ -256,6 +257,8 @@ impl<'n> Worker<'n> {
             && self.debugger.is_none()
             && self.node.forwards_in_cluster(&session.info)
         {
+            // A forwarded request is retried with delays, and for a limited time.
+            session.is_forwarded_next = session.info.has(ClientFlag::AllShards);
             return Outcome::Parked;
         }
         self.refuse(session, Some(command), error, out)
@@ -289,12 +292,7 @@ impl<'n> Worker<'n> {
                         {
                             return call.handle_obstacle(obstacle, command, request);
                         }
-                        if command.flags.has(Flag::RunsQueued) {
-                            return call.exec(command, request);
-                        }
-                        let outcome = call.run_any(command, request, None);
-                        call.finish();
-                        outcome
+                        call.run_prepared(command, request)
                     });
                 }
                 Verdict::Refuse(error) => {
@@ -343,6 +341,8 @@ impl<'n> Worker<'n> {
 
     /// Releases the reservations of the script that ran on this thread, if any. Its effects must be in the log.
     pub(super) fn end_script(&mut self) {
+        self.commit_reserved();
+        self.not_local = None;
         if std::mem::take(&mut self.holds_reservations) {
             self.node.data().reservations().release_shards();
         }
@@ -378,6 +378,23 @@ impl<'n> Worker<'n> {
 }
 
 impl Call<'_, '_> {
+    /// Runs a script or a transaction on the script thread, once its keys are prepared.
+    fn run_prepared(&mut self, command: &'static CommandEntry, request: Request<'_>) -> Outcome {
+        if self.session.info.has(ClientFlag::AllShards) {
+            self.worker.allow_rollback();
+        }
+        if command.flags.has(Flag::RunsQueued) {
+            return self.exec(command, request);
+        }
+        let outcome = self.run_any(command, request, None);
+        if let Some(error) = self.worker.not_local.take() {
+            self.worker.roll_back_reserved();
+            return self.worker.refuse_on_script_thread(self.session, command, &error, self.reply);
+        }
+        self.finish();
+        outcome
+    }
+
     /// Like [`Call::run`], but takes its own locks on the script thread.
     #[inline]
     pub(super) fn run_next(
@@ -401,6 +418,9 @@ impl Call<'_, '_> {
         first: Option<(&[u8], KeyLocation)>,
     ) -> Outcome {
         if command.scope_of(request) == Scope::All {
+            // The shards of its keys need their undo logs.
+            self.reserve_key_shards(command, request);
+            self.unlock_shards();
             self.reserve_all_shards(program);
             return self.run_exclusive(program, command, request);
         }
@@ -449,7 +469,7 @@ impl Call<'_, '_> {
                 Some(locks) if !moves() => {
                     shards.iter().for_each(|&shard| node.data().reservations().take(shard));
                     *self.locks = locks;
-                    return;
+                    return self.start_lasting_undo_logs(&shards);
                 }
                 // The migrating thread needs the key's lock.
                 Some(locks) => {

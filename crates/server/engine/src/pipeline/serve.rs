@@ -60,6 +60,20 @@ impl<'n> Worker<'n> {
                     }
                 }
             }
+            if self.node.data().slots().is_on() {
+                self.serve_pollers(&key, locks);
+            }
+        }
+    }
+
+    /// Wakes one poller of `key`, unless the key is known to be missing.
+    fn serve_pollers(&self, key: &DbKey, locks: &mut LockSet<'n>) {
+        if self.node.connections().waiters().has_pollers(key) {
+            let location = KeyLocation::of(&key.1);
+            let shard = locks.shard(location.shard());
+            if shard.is_none_or(|shard| shard.find(key.0, location.hash, &key.1).is_some()) {
+                self.node.wake_poller(key);
+            }
         }
     }
 

@@ -2,13 +2,17 @@
 //!
 //! It is used when only execution reveals which keys the commands access and how long they take. The `keyspace` crate
 //! implements the undo log and documents its cost.
+//!
+//! On the script thread, the request of an endpoint client can be rolled back too, in case a script needs another shard. Its
+//! undo logs last while the shards are reserved.
 
 use super::call::Call;
 use super::caller::AbortReason;
+use super::worker::Worker;
 use crate::command::CommandEntry;
 use crate::keys::KeyLocation;
 use crate::memory::lazyfree::LazyFree;
-use keyspace::{DbId, Entry, StoredEntry};
+use keyspace::{DbId, Entry, Shard, StoredEntry};
 use spec::{Group, KeyFlag, KeySpec};
 use structures::ValueRef;
 use values::Object;
@@ -60,6 +64,44 @@ impl Call<'_, '_> {
                 Err(AbortReason::Blocked)
             }
             _ => Ok(()),
+        }
+    }
+}
+
+impl Call<'_, '_> {
+    /// Starts the undo logs of the locked shards, if the request on the script thread may be rolled back.
+    pub(super) fn start_lasting_undo_logs(&mut self, shards: &[u16]) {
+        let Some(started) = &mut self.worker.undo_shards else { return };
+        for &index in shards {
+            if self.locks.shard(index).is_some_and(Shard::start_lasting_undo_log) {
+                started.push(index);
+            }
+        }
+    }
+}
+
+impl Worker<'_> {
+    /// Lets the request that starts on the script thread be rolled back.
+    pub(super) fn allow_rollback(&mut self) {
+        self.effects.begin_speculation();
+        self.undo_shards = Some(Vec::new());
+    }
+
+    /// Rolls back that request. Must be called without locks.
+    pub(super) fn roll_back_reserved(&mut self) {
+        self.end_undo_logs(|shard, discard| shard.roll_back(discard));
+        self.effects.roll_back(self.node);
+    }
+
+    /// Commits the changes of that request, if there is one. Must be called without locks.
+    pub(super) fn commit_reserved(&mut self) {
+        self.end_undo_logs(|shard, discard| shard.commit(discard));
+    }
+
+    fn end_undo_logs(&mut self, end: impl Fn(&mut Shard, &dyn Fn(Entry))) {
+        let lazyfree = self.node.memory().lazyfree();
+        for index in self.undo_shards.take().into_iter().flatten() {
+            end(&mut self.node.data().keyspace().lock(index), &|entry| discard(lazyfree, entry));
         }
     }
 }

@@ -8,6 +8,7 @@ use super::debugger::Debugger;
 use crate::connections::blocking::{DbKey, Waiter};
 use crate::connections::session::Session;
 use crate::effects::Effects;
+use crate::error::CommandError;
 use crate::forwarding::Forward;
 use crate::large_values::LargeValues;
 use crate::memory::evict::Evictor;
@@ -41,6 +42,10 @@ pub struct Worker<'n> {
     pub(super) holds_reservations: bool,
     /// That script was aborted after a write, so its effects must not reach the log.
     pub(super) is_script_abandoned: bool,
+    /// If the request on the script thread may be rolled back, the shards that have an undo log.
+    pub(super) undo_shards: Option<Vec<u16>>,
+    /// The error of a script for which that request must be rolled back.
+    pub(super) not_local: Option<CommandError>,
     /// The interpreter for scripts and functions.
     pub(super) interpreter: Interpreter,
     /// The debugging session on this thread, if any.
@@ -88,6 +93,8 @@ impl<'n> Worker<'n> {
             script_reply: Vec::new(),
             holds_reservations: false,
             is_script_abandoned: false,
+            undo_shards: None,
+            not_local: None,
             interpreter: Interpreter::default(),
             debugger: None,
             evictor: Evictor::default(),

@@ -249,6 +249,7 @@ impl Node {
             offset,
             has_keys: self.data().key_count() > 0,
             databases: Some(self.databases()),
+            rules: keyspace::Slot::installed_rules().to_string(),
             neighbors: role.local_primary().into_iter().chain(replicas).collect(),
             // The node has owned these slots both before and after the offset was read.
             slots: own(&before).and(&own(&shards)),

@@ -3,6 +3,7 @@
 use crate::connections::blocking::Waiter;
 use crate::connections::session::Session;
 use crate::error::CommandError;
+use crate::overrides::Item;
 use base::{HostPort, RunId};
 use cluster::wire::Publication;
 use cluster::{Client, CommandOutput, Import, Member, ShardView, SlotSet};
@@ -36,6 +37,13 @@ pub trait ClusterService: Send + Sync {
 
     /// Sends the reply to the client once its change is saved, applied and, if requested, confirmed. Does not block.
     fn reply_when_saved(&self, waiting: Arc<Waiter>, output: CommandOutput);
+
+    /// Switches this node to placement `rules` unless a key would move, or with `only_checks` just finds that out. Replies to
+    /// the client afterwards. Does not block.
+    fn change_rules(&self, waiting: Arc<Waiter>, rules: placement::Rules, only_checks: bool);
+
+    /// Records that a client of the endpoint has changed `item`, whose value was `before`.
+    fn record_override(&self, item: Item, before: Option<Vec<u8>>);
 
     /// Saves and applies pending changes immediately.
     ///

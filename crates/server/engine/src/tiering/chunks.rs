@@ -84,8 +84,8 @@ impl ValueWriter<'_> {
     ) -> Result<Option<usize>, WriteError> {
         self.writer.prepare()?;
         let mut shard = lock();
-        let entry = shard.find(key.db, key.location.hash, &key.name);
-        if entry
+        if key
+            .find_movable(&shard)
             .and_then(|entry| self.eligibility.chunks(entry))
             .is_none_or(|chunks| chunks.movable_bytes() == 0)
         {

@@ -73,7 +73,12 @@ impl<'a> Compactor<'a> {
 
     /// Removes the files without live records. Returns whether there were any.
     pub(super) fn remove_empty_files(&self) -> bool {
-        let barrier = || self.node.data().keyspace().each_shard(|_, _| {});
+        let barrier = || {
+            // The undo log of a long script may hold stubs.
+            let mut has_undo_log = false;
+            self.node.data().keyspace().each_shard(|_, shard| has_undo_log |= shard.has_undo_log());
+            !has_undo_log
+        };
         !self.is_suspended() && self.tier.store.remove_empty_files(barrier)
     }
 

@@ -26,4 +26,10 @@ impl TierKey {
     pub(crate) fn find<'s>(&self, shard: &'s Shard) -> Option<StoredEntry<'s>> {
         shard.find(self.db, self.location.hash, &self.name)
     }
+
+    /// Like [`TierKey::find`], unless a long script may still roll back its edits of the value.
+    pub(crate) fn find_movable<'s>(&self, shard: &'s Shard) -> Option<StoredEntry<'s>> {
+        self.find(shard)
+            .filter(|_| !shard.is_undone_in_place(self.db, self.location.hash, &self.name))
+    }
 }

@@ -147,7 +147,7 @@ impl<'a> ValueWriter<'a> {
         store: impl FnOnce(&mut Self, &Entry) -> Result<Option<Address>, WriteError>,
     ) -> Result<usize, WriteError> {
         let mut shard = lock();
-        let Some(entry) = shard.find(key.db, key.location.hash, &key.name) else { return Ok(0) };
+        let Some(entry) = key.find_movable(&shard) else { return Ok(0) };
         let Some((bytes, entry)) = self.eligibility.whole_bytes(entry).zip(entry.resident()) else {
             return Ok(0);
         };

@@ -83,7 +83,8 @@ impl ValueWriter<'_> {
             return Ok(0);
         }
         // A snapshot scan may have started to save the value.
-        let entry = key.find(&shard).filter(|entry| self.eligibility.parts(*entry).is_some());
+        let entry =
+            key.find_movable(&shard).filter(|entry| self.eligibility.parts(*entry).is_some());
         let Some(entry) = entry.and_then(keyspace::StoredEntry::resident) else { return Ok(0) };
         // These few bytes may use the reserve, so that an unchanged value can return to a full disk.
         let address =

@@ -6,6 +6,7 @@ use super::slow_command::may_be_slow;
 use crate::connection::{Connection, READ_BYTES, Suspension};
 use crate::forwarding::{Client, Forwarder, Progress};
 use base::Offset;
+use engine::connections::client::ClientFlag;
 use engine::connections::mailbox::Answer;
 use engine::context::Outcome;
 use engine::forwarding::{Forward, Reply, Step};
@@ -36,6 +37,7 @@ impl LoopState<'_> {
         else {
             return;
         };
+        let may_be_slow = may_be_slow(connection, pending);
         let Connection { forwarding: Some(state), session, input, .. } = connection else { return };
         let client = &mut Client { slot, state, session };
         let is_sent = match pending.prepared.command {
@@ -43,6 +45,7 @@ impl LoopState<'_> {
                 node,
                 client,
                 (command, batch.request(pending, input), pending.prepared.location.slot),
+                may_be_slow,
             ),
             None => (!client.state.is_pipelining()).then_some(false),
         };
@@ -87,7 +90,14 @@ impl LoopState<'_> {
             let Some(run) = self.execute_monitored(batch, at) else { return };
             (run.outcome, run.reply_at)
         } else {
-            execute(&mut self.worker, connection, &mut self.pool, batch, pending)
+            // See `Forwarder::pipeline`.
+            let is_exec =
+                pending.prepared.command.is_some_and(|command| command.flags.has(Flag::RunsQueued));
+            connection.session.is_forwarded_next |=
+                is_exec && connection.session.info.has(ClientFlag::AllShards);
+            let executed = execute(&mut self.worker, connection, &mut self.pool, batch, pending);
+            connection.session.is_forwarded_next = false;
+            executed
         };
         let (Some(connection), Some(forwarder)) =
             (self.slots[pending.slot].as_deref_mut(), self.forwarder.as_deref_mut())

@@ -160,7 +160,9 @@ impl LoopState<'_> {
             return;
         }
         persist::tick(&threads.node);
-        if let Some(stall) = ticket.and_then(Result::ok).and_then(|ticket| self.end_operation(ticket)) {
+        if let Some(stall) =
+            ticket.and_then(Result::ok).and_then(|ticket| self.end_operation(ticket))
+        {
             self.end_stall(stall, None);
         }
     }

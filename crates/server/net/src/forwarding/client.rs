@@ -66,8 +66,10 @@ pub(super) struct Job {
 pub(super) struct Attempts {
     /// The time of the first of the current retries.
     pub(super) failing_since: Option<Millis>,
-    /// A poll link has reported a change since the last wait.
-    pub(super) has_change: bool,
+    /// The time of the last attempt for all keys, once the job has used a poll link.
+    pub(super) renewed_at: Option<Millis>,
+    /// A poll link may have missed a change since the last wait.
+    pub(super) has_gap: bool,
     /// Exempts the replies from eviction.
     pub(super) uncounted: Option<Uncounted>,
 }
@@ -96,6 +98,8 @@ pub(crate) struct ClientState {
     /// The node whose open mirror has failed last, and when.
     pub(super) lost_mirror: Option<(HostPort, Millis)>,
     pub(super) watch: Watch,
+    /// The keys for which poll links have reported a change that no attempt has followed, each with its link.
+    pub(super) turns: Vec<(usize, Vec<u8>)>,
     /// A node has enforced the rules of the current profile.
     pub(super) has_restriction: bool,
     /// The client is in the list of those to advance.
@@ -148,6 +152,11 @@ impl ClientState {
     /// Returns whether the connection can move to another event loop, after [`ClientState::forget_links`].
     pub(crate) fn is_movable(&self) -> bool {
         self.window.is_idle() && self.job.is_none() && self.own_links.is_empty()
+    }
+
+    /// Returns whether the client's job waits for the reports of its poll links.
+    pub(super) fn is_polling(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.attempts.renewed_at.is_some())
     }
 
     /// Forgets everything that refers to the client's event loop.

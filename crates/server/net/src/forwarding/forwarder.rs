@@ -190,7 +190,7 @@ impl Forwarder {
         };
         let pooled = self.pool.get(address).and_then(|pooled| pooled.iter().copied().rfind(fits));
         let at = pooled.map_or_else(|| self.open(node, (address, kind), &profile), Ok)?;
-        if kind != LinkKind::Shared
+        if !kind.is_shared()
             && let Some(mut link) = self.links[at].take()
         {
             self.unpool(at, &link);
@@ -288,6 +288,7 @@ impl Forwarder {
             self.timers.remove(&(at, slot));
         }
         self.mirrored.remove(&slot);
+        state.turns.clear();
         state.forget_links();
     }
 }
@@ -296,12 +297,13 @@ impl Forwarder {
 pub(super) fn forget_link(node: &Node, client: &mut Client<'_>, at: usize, link: &Link) {
     let state = &mut *client.state;
     state.own_links.retain(|other| *other != at);
+    state.turns.retain(|(link, _)| *link != at);
     state.links_by_owner.clear();
     if matches!(state.watch, Watch::On { link, .. } if link == at) {
         state.watch = Watch::Lost;
     }
     if let Some(job) = state.job.as_mut().filter(|_| link.kind == LinkKind::Poll) {
-        job.attempts.has_change = true;
+        job.attempts.has_gap = true;
     }
     if link.tracks() && link.access().is_some() {
         invalidate(node, client, None);

@@ -2,18 +2,21 @@
 
 use super::client::{Attempts, Client, ClientState, Job, Phase, Watch};
 use super::forwarder::Forwarder;
+use super::link::Expected;
 use super::window::{RETAINED_BYTES_MAX, retry_delay};
 use base::Millis;
 use engine::Node;
 use engine::budget::Uncounted;
-use engine::forwarding::{Forward, Step};
+use engine::connections::pollers::RENEWAL_INTERVAL;
+use engine::forwarding::{Destination, Forward, LinkKind, Part, Step};
+use keyspace::Slot;
 use std::cell::OnceCell;
 
 /// Replies of more bytes than this are combined on another thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The estimated memory for each byte of a reply that is combined: a copy, and its decoded form.
 const MEMORY_PER_BYTE: usize = 8;
-/// The longest time between two attempts of a job that polls.
+/// The interval at which a job that polls checks whether its user may still wait.
 const POLL_INTERVAL: Millis = Millis(1_000);
 /// The interval at which a delayed disconnect is checked.
 const CLOSING_INTERVAL: Millis = Millis(10);
@@ -80,6 +83,7 @@ impl Forwarder {
             window.reset();
         }
         let Some(mut job) = client.state.job.take() else {
+            self.pass_turns(client.state);
             self.rest(node, client);
             return Progress::Idle;
         };
@@ -88,6 +92,9 @@ impl Forwarder {
                 Turn::Next(phase) => phase,
                 Turn::Wait(phase) => {
                     client.state.job = Some(Job { phase, ..job });
+                    if !client.state.is_polling() {
+                        self.pass_turns(client.state);
+                    }
                     return Progress::Waiting;
                 }
                 Turn::End(progress) => return progress,
@@ -103,8 +110,19 @@ impl Forwarder {
         phase: Phase,
     ) -> Turn {
         match phase {
-            Phase::Polling(forward, at) if self.now >= at || attempts.has_change => {
-                attempts.has_change = false;
+            Phase::Polling(mut forward, at)
+                if self.now >= at || attempts.has_gap || !client.state.turns.is_empty() =>
+            {
+                let is_due =
+                    attempts.renewed_at.is_none_or(|at| self.now.since(at) >= RENEWAL_INTERVAL);
+                if std::mem::take(&mut attempts.has_gap) || is_due {
+                    attempts.renewed_at = Some(self.now);
+                    forward.resume(None);
+                } else {
+                    let slots: Vec<u16> =
+                        client.state.turns.iter().map(|(_, key)| Slot::of(key).0).collect();
+                    forward.resume(Some(&slots));
+                }
                 Turn::Next(Phase::Due(forward, self.now))
             }
             Phase::Polling(_, at) | Phase::Due(_, at) if self.now < at => {
@@ -123,7 +141,9 @@ impl Forwarder {
                 }
                 client.state.profile(node, client.session, self.epoch);
                 client.state.window.is_for_job = true;
-                for part in forward.parts(node) {
+                let parts = forward.parts(node);
+                self.use_turns(client.state, attempts, &parts);
+                for part in parts {
                     self.add_part(node, client, part);
                 }
                 Turn::Next(Phase::Running(forward))
@@ -153,6 +173,30 @@ impl Forwarder {
                 Turn::Wait(Phase::Closing(forward))
             }
             Phase::Closing(forward) => Turn::End(Progress::Finished(forward, Step::Disconnect)),
+        }
+    }
+
+    /// Forgets the turns that `parts` are about to use. A round without parts shows that the job needs none of them.
+    fn use_turns(&mut self, state: &mut ClientState, attempts: &mut Attempts, parts: &[Part]) {
+        for route in
+            parts.iter().map(|part| &part.route).filter(|route| route.link == LinkKind::Poll)
+        {
+            attempts.renewed_at.get_or_insert(self.now);
+            state.turns.retain(|(_, key)| route.destination != Destination::Slot(Slot::of(key).0));
+        }
+        if parts.is_empty() {
+            self.pass_turns(state);
+        }
+    }
+
+    /// Lets the nodes wake other [pollers](engine::connections::pollers) for the keys that the client will not try.
+    fn pass_turns(&mut self, state: &mut ClientState) {
+        for (at, key) in std::mem::take(&mut state.turns) {
+            if let Some(link) = self.links[at].as_deref_mut() {
+                resp::command_into(link.stream.output(), &[&b"CLIENT"[..], b"WAKE", &key]);
+                link.expected.push_back(Expected::Ignored);
+                self.mark_dirty(at);
+            }
         }
     }
 

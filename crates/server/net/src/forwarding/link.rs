@@ -36,8 +36,8 @@ pub(super) enum Expected {
     Multi(Ticket),
     /// The query for the position of the preceding writes.
     Position,
-    /// ASKING, whose failure causes another redirection.
-    Asking,
+    /// A command whose reply is not needed, such as ASKING, whose failure causes another redirection.
+    Ignored,
     /// UNWATCH, after whose failure the link cannot be used again.
     Unwatch,
 }
@@ -74,6 +74,8 @@ pub(super) struct Link {
     pub(super) is_watching: bool,
     /// The link gets no further calls, and is closed once it is idle.
     pub(super) is_retired: bool,
+    /// The node is slow to reply to the optional queries of this link.
+    pub(super) is_overdue: bool,
     /// The link is in the list of those to flush.
     pub(super) is_dirty: bool,
     /// The link has been set up to push to its owner ([`super::mirrors`]).
@@ -113,6 +115,7 @@ impl Link {
             hides_position: false,
             is_watching: false,
             is_retired: false,
+            is_overdue: false,
             is_dirty: false,
             subscriptions: (Vec::new(), 0),
             is_mirroring: false,
@@ -155,6 +158,9 @@ impl Link {
     /// Queues a call, or fails it if the node does not meet its needs.
     #[inline]
     pub(super) fn write(&mut self, ticket: Ticket, window: &mut Window, now: Millis) {
+        if self.is_overdue {
+            return window.fail(ticket.call, CallState::Failed, &self.overdue_error());
+        }
         if self.is_idle() {
             self.active_at = now;
         }
@@ -168,7 +174,7 @@ impl Link {
             return window.fail(ticket.call, CallState::Failed, &Reply::unsupported());
         }
         if call.redirection.as_ref().is_some_and(|to| to.asks) {
-            self.write_command("ASKING", Expected::Asking);
+            self.write_command("ASKING", Expected::Ignored);
         }
         if let Shape::Transaction { is_watched, selects, .. } = call.route.shape {
             self.is_watching &= !is_watched;
@@ -179,6 +185,22 @@ impl Link {
             self.write_command("MULTI", Expected::Preparation);
         }
         self.write_request(ticket, window);
+    }
+
+    pub(super) fn overdue_error(&self) -> Reply {
+        Reply::link_failure(&self.address, "no reply in time", false)
+    }
+
+    /// Stops waiting for the replies to all calls, and returns these. Further calls fail until the node sends something.
+    pub(super) fn abandon_calls(&mut self) -> Vec<Ticket> {
+        self.is_overdue = true;
+        let mut tickets = std::mem::take(&mut self.waiting);
+        for expected in &mut self.expected {
+            if let Expected::Result(ticket) = std::mem::replace(expected, Expected::Ignored) {
+                tickets.push(ticket);
+            }
+        }
+        tickets
     }
 
     /// Queues the commands of a call, after its MULTI if it has one.

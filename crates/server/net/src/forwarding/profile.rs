@@ -87,8 +87,14 @@ impl Profile {
         }
     }
 
-    /// Appends the handshake of a link to `out`, and returns its steps for [`evaluate`].
-    pub(super) fn write_handshake(&self, kind: LinkKind, out: &mut Vec<u8>) -> Vec<Step> {
+    /// Appends the handshake of a link to `out`, and returns its steps for [`evaluate`]. `is_own` returns whether the link
+    /// leads to this node.
+    pub(super) fn write_handshake(
+        &self,
+        kind: LinkKind,
+        is_own: impl Fn() -> bool,
+        out: &mut Vec<u8>,
+    ) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut send = |step: Step, arguments: &[&[u8]]| {
             resp::command_into(out, arguments);
@@ -122,7 +128,14 @@ impl Profile {
         if self.no_touch {
             send(Step::Hint, &[b"CLIENT", b"NO-TOUCH", b"ON"]);
         }
-        if let Some(options) = self.tracking.as_ref().filter(|_| kind == LinkKind::Private) {
+        // This node broadcasts its changes to the client itself.
+        let is_duplicate =
+            |options: &[Vec<u8>]| options.first().is_some_and(|mode| mode == b"BCAST") && is_own();
+        if let Some(options) = self
+            .tracking
+            .as_ref()
+            .filter(|options| kind == LinkKind::Private && !is_duplicate(options))
+        {
             let mut arguments: Vec<&[u8]> = vec![b"CLIENT", b"TRACKING", b"ON"];
             arguments.extend(options.iter().map(Vec::as_slice));
             send(Step::State, &arguments);

@@ -15,6 +15,7 @@ use engine::Node;
 use engine::budget::Uncounted;
 use engine::connections::write_marks::WritePosition;
 use engine::forwarding::{Destination, LinkKind, Reply, Shape};
+use engine::role::failover;
 use resp::Value;
 use std::collections::BTreeSet;
 
@@ -25,6 +26,9 @@ const LARGE_READ_BYTES: usize = 1 << 20;
 const LOSSES_MAX: u8 = 2;
 /// After this time without input, a link fails if its node is failing, or no longer the primary.
 const REPLY_TIMEOUT: Millis = Millis(2_000);
+/// An optional query waits for this part of `cluster-node-timeout`, but not for less than the minimum.
+const NODE_TIMEOUT_PER_OPTIONAL_WAIT: u64 = 100;
+const OPTIONAL_WAIT_MIN: Millis = Millis(50);
 /// A call that is refused after this time has waited for a key, so its earlier refusals no longer count.
 const BLOCKED_MIN: Millis = Millis(1_000);
 /// The shortest interval between two log lines.
@@ -109,6 +113,7 @@ impl Forwarder {
         } else {
             primary.into_iter().collect()
         };
+        self.abandon_optional_calls(node, connections);
         for at in 0..self.links.len() {
             let Some(link) = self.link(at) else { continue };
             let is_unresponsive = self.now.since(link.active_at) >= REPLY_TIMEOUT;
@@ -128,6 +133,28 @@ impl Forwarder {
         for slot in self.mirrored.clone() {
             if let Some(mut client) = client_at(connections, slot) {
                 self.repair_mirrors(node, &mut client, &members);
+            }
+        }
+    }
+
+    /// Fails the optional queries whose node is slow to reply, long before the cluster considers it failing.
+    fn abandon_optional_calls(&mut self, node: &Node, connections: &mut Connections) {
+        let node_timeout_ms = node.settings().cluster_node_timeout.get().unsigned_abs();
+        let wait = Millis(node_timeout_ms / NODE_TIMEOUT_PER_OPTIONAL_WAIT).max(OPTIONAL_WAIT_MIN);
+        let wait = failover::scaled(node, wait);
+        for at in 0..self.links.len() {
+            let is_late = |link: &&mut Link| {
+                link.kind == LinkKind::Optional
+                    && !link.is_idle()
+                    && self.now.since(link.active_at) >= wait
+            };
+            let Some(link) = self.links[at].as_deref_mut().filter(is_late) else { continue };
+            let error = link.overdue_error();
+            for ticket in link.abandon_calls() {
+                if let Some(client) = client_of(connections, ticket) {
+                    client.state.window.fail(ticket.call, CallState::Failed, &error);
+                    self.touch(client.slot, client.state);
+                }
             }
         }
     }
@@ -159,8 +186,13 @@ impl Forwarder {
     ) -> Result<(), Failure> {
         if matches!(link.stage, Stage::Connecting) {
             if link.stream.advance(ready)? {
+                let is_own = || {
+                    node.cluster_members()
+                        .iter()
+                        .any(|one| one.is_self && one.address == link.address)
+                };
                 link.stage = Stage::Handshake(
-                    link.profile.write_handshake(link.kind, link.stream.output()),
+                    link.profile.write_handshake(link.kind, is_own, link.stream.output()),
                     Vec::new(),
                 );
             }
@@ -179,6 +211,7 @@ impl Forwarder {
         }
         let read = link.stream.read(read_bytes);
         let (input, mut used) = (link.stream.take_input(), 0);
+        link.is_overdue = false;
         while let Some(len) = link
             .decoder
             .measure(&input[used..])
@@ -189,7 +222,7 @@ impl Forwarder {
         }
         link.active_at = self.now;
         // A link that is not shared is mostly idle.
-        let retained_bytes_max = if link.kind == LinkKind::Shared { RETAINED_BYTES_MAX } else { 0 };
+        let retained_bytes_max = if link.kind.is_shared() { RETAINED_BYTES_MAX } else { 0 };
         link.stream.restore_input(input, used, retained_bytes_max);
         if link.stream.input().is_empty() {
             link.uncounted = None;
@@ -206,7 +239,7 @@ impl Forwarder {
         frame: &[u8],
     ) -> Result<(), Failure> {
         if frame.starts_with(b">") {
-            self.handle_push(node, connections, link, frame);
+            self.handle_push(node, connections, (at, link), frame);
             return Ok(());
         }
         match link.expected.pop_front() {
@@ -230,7 +263,7 @@ impl Forwarder {
                 Some(client) => link.write_request(ticket, &client.state.window),
                 None => link.is_retired = true,
             },
-            Some(Expected::Asking) => {}
+            Some(Expected::Ignored) => {}
             Some(Expected::Unwatch) => {
                 link.is_retired |= frame.starts_with(b"-");
                 if let Some(client) = link.owner.and_then(|slot| client_at(connections, slot)) {
@@ -319,7 +352,10 @@ impl Forwarder {
             }
         }
         state.window.exempt(node, frame.len());
-        state.window.complete(ticket.call, CallState::Done, frame);
+        match Reply::of_script(frame) {
+            Some(error) => state.window.complete(ticket.call, CallState::Done, &error.0),
+            None => state.window.complete(ticket.call, CallState::Done, frame),
+        }
     }
 
     /// Handles an error of a call. Returns false if it is simply the call's reply.
@@ -337,11 +373,13 @@ impl Forwarder {
         // Elsewhere, a rejected EXEC may leave the transaction open.
         link.is_retired |= is_transaction && !link.is_forwarder();
         let redirection = match route.destination {
-            Destination::Slot(slot) => redirection::parse(error, slot),
+            Destination::Slot(slot) => redirection::parse(error, slot)
+                // Only a Redoubt node marks the errors that a script returns.
+                .filter(|(named, _)| *named == slot || link.is_forwarder()),
             _ => None,
         };
         let is_denied = error.starts_with("NOPERM ") || error.starts_with("NOAUTH ");
-        if let Some(Redirection { address, asks }) = redirection {
+        if let Some((slot, Redirection { address, asks })) = redirection {
             if matches!(route.shape, Shape::Transaction { is_watched: true, .. }) {
                 window.complete(index, CallState::Failed, &aborted(client.session.protocol));
                 return true;
@@ -358,6 +396,8 @@ impl Forwarder {
             // A script can return any error text. Its address must not receive this node's credentials.
             let address =
                 address.and_then(|at| node.services().cluster()?.server_announced_as(&at));
+            // The placement rules may have changed, or a script without declared keys has found its slot.
+            window.calls[index].route.destination = Destination::Slot(slot);
             window.refuse(
                 index,
                 Redirection { address, asks },
@@ -413,15 +453,22 @@ impl Forwarder {
         &mut self,
         node: &Node,
         connections: &mut Connections,
-        link: &Link,
+        (at, link): (usize, &Link),
         frame: &[u8],
     ) {
         let Some(client) = link.owner.and_then(|slot| client_at(connections, slot)) else { return };
         let Ok(Some((Value::Push(push), _))) = resp::decode(frame) else { return };
         match (link.kind, &push[..]) {
             (LinkKind::Mirror, _) => mirrors::deliver(node, &client, &push, frame),
+            (LinkKind::Poll, [_, Value::Array(keys)]) => {
+                client
+                    .state
+                    .turns
+                    .extend(keys.iter().filter_map(Value::as_bytes).map(|key| (at, key.to_vec())));
+                self.touch(client.slot, client.state);
+            }
             (LinkKind::Poll, _) => {
-                client.state.job.iter_mut().for_each(|job| job.attempts.has_change = true);
+                client.state.job.iter_mut().for_each(|job| job.attempts.has_gap = true);
                 self.touch(client.slot, client.state);
             }
             (_, [name, keys]) if name.as_bytes() == Some(b"invalidate") => {

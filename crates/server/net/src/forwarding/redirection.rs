@@ -4,7 +4,8 @@ use base::HostPort;
 
 /// The starts of the errors that end with a slot migration, a failover or a restart. They are longer than the error codes,
 /// which a script that has run could return too.
-const TRANSIENT: [&str; 7] = [
+const TRANSIENT: [&str; 8] = [
+    "TRYAGAIN The placement rules for this key",
     "TRYAGAIN Multiple keys request",
     "CLUSTERDOWN The ",
     "CLUSTERDOWN This server belongs",
@@ -23,10 +24,10 @@ pub(super) struct Redirection {
     pub(super) asks: bool,
 }
 
-/// Returns the redirection in the `error` for a command in `slot`, if the command can be sent again.
-pub(super) fn parse(error: &str, slot: u16) -> Option<Redirection> {
+/// Returns the slot and the redirection in the `error` for a command that was sent for `slot`, if it can be sent again.
+pub(super) fn parse(error: &str, slot: u16) -> Option<(u16, Redirection)> {
     if TRANSIENT.iter().any(|start| error.starts_with(start)) && !error.contains(" script: ") {
-        return Some(Redirection::default());
+        return Some((slot, Redirection::default()));
     }
     let mut words = error.split(' ');
     let asks = match words.next()? {
@@ -34,12 +35,10 @@ pub(super) fn parse(error: &str, slot: u16) -> Option<Redirection> {
         "ASK" => true,
         _ => return None,
     };
-    if words.next()?.parse() != Ok(slot) {
-        return None;
-    }
+    let slot = words.next()?.parse().ok().filter(|slot| *slot < keyspace::SLOT_COUNT)?;
     let (host, port) = words.next()?.rsplit_once(':')?;
     let port = port.parse().ok().filter(|_| !host.is_empty() && host != "?");
-    Some(Redirection { address: port.map(|port| HostPort::new(host, port)), asks })
+    Some((slot, Redirection { address: port.map(|port| HostPort::new(host, port)), asks }))
 }
 
 #[cfg(test)]
@@ -57,7 +56,7 @@ mod tests {
             ("CLUSTERDOWN The cluster is down", Some((None, false))),
             ("CLUSTERDOWN The cluster is down script: 0a1b, on @user_script:1.", None),
             ("TRYAGAIN the job is locked", None),
-            ("MOVED 4000 127.0.0.1:6381", None),
+            ("MOVED 16384 127.0.0.1:6381", None),
             ("ERR syntax error", None),
             ("MOVED", None),
         ] {
@@ -65,7 +64,7 @@ mod tests {
                 address: host.map(|host| HostPort::new(host, 6381)),
                 asks,
             });
-            assert_eq!(parse(error, 3999), expected, "{error}");
+            assert_eq!(parse(error, 3999), expected.map(|to| (3999, to)), "{error}");
         }
     }
 }

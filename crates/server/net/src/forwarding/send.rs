@@ -8,7 +8,7 @@ use super::window::{CallState, Window};
 use base::HostPort;
 use cluster::{Owner, Redirect};
 use engine::args::Request;
-use engine::forwarding::{Destination, LinkKind, Part, Pipelining, Reply, Route, Shape};
+use engine::forwarding::{Destination, LinkKind, Part, Pipeline, Pipelining, Reply, Route, Shape};
 use engine::{CommandEntry, Node};
 use keyspace::Slot;
 use resp::reply::{Protocol, Writer};
@@ -50,12 +50,16 @@ fn resolve(node: &Node, destination: &Destination) -> Option<HostPort> {
 impl Forwarder {
     /// Sends a request of `client` now if that is possible. Returns whether it did, or `None` if the request must wait
     /// for the earlier calls. `first` is the slot of its first key.
+    ///
+    /// A spare thread cannot take over while a connection with calls or links runs a command. So one that `may_be_slow` is sent
+    /// on a link even to this node.
     #[inline]
     pub(crate) fn pipeline(
         &mut self,
         node: &Node,
         client: &mut Client<'_>,
         (command, request, first): (&CommandEntry, Request<'_>, Slot),
+        may_be_slow: bool,
     ) -> Option<bool> {
         let (is_idle, state) = (client.state.window.is_idle(), &*client.state);
         if !(is_idle
@@ -64,7 +68,14 @@ impl Forwarder {
         {
             return None;
         }
-        let route = match node.pipelining(client.session, (command, request, first), &self.routes) {
+        let avoids_event_loop = state.window.has_own_call || may_be_slow && !state.is_movable();
+        let pipeline = Pipeline { written: state.window.written, avoids_event_loop };
+        let route = match node.pipelining(
+            client.session,
+            (command, request, first),
+            &self.routes,
+            pipeline,
+        ) {
             Pipelining::Local => return Some(false),
             Pipelining::Remote(route) => route,
             Pipelining::Later => return is_idle.then_some(false),
@@ -75,6 +86,14 @@ impl Forwarder {
         if route.needs.restriction && !client.state.has_restriction {
             // Only a job can fall back to another way.
             return is_idle.then_some(false);
+        }
+        if let Destination::Slot(slot) = route.destination {
+            let window = &mut client.state.window;
+            window.has_own_call =
+                avoids_event_loop && (window.has_own_call || self.routes.owner(slot) == Owner::Me);
+            if route.writes {
+                window.written = window.written.with(slot);
+            }
         }
         let start = client.state.window.requests.len();
         node.encode_pipelined(

@@ -8,7 +8,7 @@ use super::redirection::Redirection;
 use base::{Millis, Offset};
 use engine::Node;
 use engine::budget::Uncounted;
-use engine::forwarding::{Destination, Reply, Route};
+use engine::forwarding::{Destination, Reply, Route, WrittenSlots};
 use engine::role::failover;
 use std::ops::Range;
 
@@ -96,6 +96,9 @@ pub(super) struct Window {
     /// The number of sent calls, plus that of the write positions that links have yet to report.
     pub(super) in_flight: usize,
     pub(super) refused: usize,
+    pub(super) written: WrittenSlots,
+    /// A call has been sent to this node. The later ones for its slots must follow on the same link.
+    pub(super) has_own_call: bool,
     /// The first call after which the connection is closed.
     fatal: Option<usize>,
     /// The iteration in which the last call was added.

@@ -5,7 +5,7 @@
 
 use super::senders::Senders;
 use crate::event::LinkEvent;
-use crate::greeting::{Greeting, Identity, Welcome};
+use crate::greeting::{Greeting, Identity, RulesText, Welcome};
 use crate::link::{Link, Outgoing};
 use crate::service::Service;
 use crate::store::KeyspaceStore;
@@ -338,6 +338,7 @@ impl Peers {
                 wall_us: clock::unix_us(),
                 connected: connected.clone(),
                 offer: site.offer(session),
+                rules: RulesText::installed(),
             };
             remote.link.send(connection, Outgoing::Greeting(greeting.encode()));
             if has_session {

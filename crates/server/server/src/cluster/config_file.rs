@@ -18,15 +18,16 @@ const DATABASES: &str = " has databases";
 ///
 /// The lock file contains the node ID, which distinguishes a truncated configuration file from one that was never
 /// written. Otherwise the node would start with a new ID, unknown to the cluster, and accept writes to the slots for
-/// which it has keys. The ID is followed by [`DATABASES`] if the node has several databases, which cannot change during
-/// the node's lifetime.
+/// which it has keys. The ID is followed by [`DATABASES`] if the node has several databases, which cannot change while
+/// it belongs to a cluster.
 #[derive(Debug)]
 pub(super) struct ConfigFile {
     path: PathBuf,
     file_lock: File,
     /// The node ID in the lock file.
     noted: Option<NodeId>,
-    has_databases: bool,
+    /// The lock file ends with [`DATABASES`].
+    had_databases: bool,
     /// The configuration file did not exist at startup.
     is_new: bool,
     /// The last write failed, and the failure has been logged.
@@ -56,15 +57,21 @@ impl ConfigFile {
             return Err(StartError::Emptied(name, id));
         }
         let remembered = parse(&name, &text)?;
-        let (has_databases, is_new) = (settings.cluster_databases.get() > 1, remembered.is_none());
-        if noted.is_some() && !is_new && note.ends_with(DATABASES) != has_databases {
-            let had = if has_databases { "one database" } else { "several databases" };
-            return Err(StartError::Databases { name, had });
-        }
+        let (had_databases, is_new) = (note.ends_with(DATABASES), remembered.is_none());
         Ok((
-            ConfigFile { path, file_lock, noted, has_databases, is_new, has_failed: false },
+            ConfigFile { path, file_lock, noted, had_databases, is_new, has_failed: false },
             remembered,
         ))
+    }
+
+    /// Fails if the node has run with one database and now has several, or the reverse.
+    pub(super) fn check_databases(&self, settings: &Settings) -> Result<(), StartError> {
+        let has_databases = settings.cluster_databases.get() > 1;
+        if self.noted.is_some() && !self.is_new && self.had_databases != has_databases {
+            let had = if has_databases { "one database" } else { "several databases" };
+            return Err(StartError::Databases { name: settings.cluster_config_file.string(), had });
+        }
+        Ok(())
     }
 
     /// Returns whether the node had no configuration file before this start.
@@ -73,13 +80,14 @@ impl ConfigFile {
     }
 
     /// Records the node ID in the lock file.
-    fn note(&mut self, id: NodeId) {
-        if self.noted != Some(id) {
+    fn note(&mut self, id: NodeId, has_databases: bool) {
+        if self.noted != Some(id) || self.had_databases != has_databases {
             // Errors are ignored, because the configuration file is valid without this record.
-            let note = format!("{id}{}", if self.has_databases { DATABASES } else { "" });
+            let note = format!("{id}{}", if has_databases { DATABASES } else { "" });
             let written = self.file_lock.write_all_at(note.as_bytes(), 0);
             let _ = written.and_then(|()| self.file_lock.set_len(note.len() as u64));
             self.noted = Some(id);
+            self.had_databases = has_databases;
         }
     }
 }
@@ -117,7 +125,7 @@ impl Shared {
             Ok(()) => {
                 machine.handle_saved();
                 config_file.has_failed = false;
-                config_file.note(machine.id());
+                config_file.note(machine.id(), self.node.has_cluster_databases());
                 Ok(())
             }
             Err(error) => {

@@ -2,6 +2,8 @@
 
 use super::links::Links;
 use super::movers::Movers;
+use super::overrides::OverrideFetcher;
+use super::rules::Inheritance;
 use super::shared::Shared;
 use super::slot_keys::SlotKeys;
 use super::subscribers::SubscriberMoves;
@@ -29,8 +31,17 @@ pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: Watch
     let (links, keys) = (Links::new(shared, sockets), SlotKeys::new(shared));
     let movers = Movers::new(shared);
     let subscribers = SubscriberMoves::default();
-    let mut driver =
-        Driver { shared, listeners, links, keys, movers, subscribers, has_pending_role: false };
+    let mut driver = Driver {
+        shared,
+        listeners,
+        links,
+        keys,
+        movers,
+        subscribers,
+        rules: Inheritance::default(),
+        overrides: OverrideFetcher::default(),
+        has_pending_role: false,
+    };
     while !shared.stopping.load(Ordering::Acquire) {
         if is_hung_primary(&shared.node) {
             // The other nodes detect a failure only by the lack of messages.
@@ -57,12 +68,14 @@ fn is_hung_primary(node: &engine::Node) -> bool {
 }
 
 struct Driver<'s> {
-    shared: &'s Shared,
+    shared: &'s Arc<Shared>,
     listeners: Vec<Listener>,
     links: Links<'s>,
     keys: SlotKeys,
     movers: Movers,
     subscribers: SubscriberMoves,
+    rules: Inheritance,
+    overrides: OverrideFetcher,
     /// The server has not yet applied the role and routes that the state machine requires.
     has_pending_role: bool,
 }
@@ -79,7 +92,11 @@ impl Driver<'_> {
         let (lease_end, is_up) = (machine.lease_end(), machine.is_up());
         let must_yield = machine.superseded_slots().is_some();
         let must_revise = machine.revised_ledger().is_some();
+        let must_switch_databases = machine.must_switch_databases();
         drop(machine);
+        if must_switch_databases {
+            super::databases::switch(self.shared);
+        }
         if must_revise {
             super::lossless::revise_ledger(self.shared);
         }
@@ -103,6 +120,8 @@ impl Driver<'_> {
             self.answer(unanswered);
         }
         self.movers.poll();
+        self.rules.poll(self.shared, now);
+        self.overrides.poll(self.shared, now);
         self.wait();
     }
 

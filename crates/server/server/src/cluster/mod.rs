@@ -14,13 +14,16 @@
 
 mod active;
 mod config_file;
+mod databases;
 mod driver;
 mod error;
 mod links;
 mod lossless;
 mod mover;
 mod movers;
+mod overrides;
 mod role;
+mod rules;
 mod settings;
 mod shared;
 mod slot_keys;
@@ -36,6 +39,7 @@ use base::{HostPort, Millis, RunId};
 use conf::Settings;
 use config_file::ConfigFile;
 use engine::connections::blocking::Waiter;
+use engine::overrides::{Item, Overrides};
 use engine::process::placement::Slices;
 use engine::services::{ClusterService, OwnerError};
 use engine::{CommandError, Node, Session};
@@ -43,7 +47,7 @@ use error::SaveError;
 pub(crate) use error::StartError;
 use keyspace::{DbId, DbOwner, Exclusive, Slot};
 use net::Listener;
-use net::peer::{BlockingLink, Login, Peer};
+use net::peer::{BlockingLink, LinkError, Login, Peer};
 use net::wake::Wake;
 use shared::Shared;
 use std::collections::VecDeque;
@@ -141,7 +145,10 @@ pub(crate) fn prepare(settings: &Settings) -> Result<StartupResources, StartErro
             .map_err(|error| StartError::Listen { port, error })?;
     let now = base::clock::monotonic();
     let random = base::random::Random::from_system();
-    let machine = Cluster::new(settings::of_machine(settings), remembered, random, now);
+    let mut machine = Cluster::new(settings::of_machine(settings), remembered, random, now);
+    databases::restore(settings, &mut machine);
+    config_file.check_databases(settings)?;
+    Slot::install_rules(machine.rules());
     Ok(StartupResources { listeners, config_file, machine })
 }
 
@@ -165,6 +172,8 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         import_threads: Mutex::new(Rank::Leaf, syncslots::Threads::default()),
         redis_channels: Mutex::new(Rank::Leaf, Vec::new()),
         ledger_end: 0.into(),
+        is_changing_rules: AtomicBool::new(false),
+        overrides: Mutex::new(Rank::Leaf, Overrides::default()),
         wake: Wake::new()?,
         stopping: AtomicBool::new(false),
     });
@@ -227,6 +236,9 @@ impl Shared {
         if let Some(reply) = lossless::intercept(self, arguments) {
             return reply.into();
         }
+        if matches!(arguments, [name] if name.eq_ignore_ascii_case(b"overrides")) {
+            return self.show_overrides().into();
+        }
         let ledger = self.node.own_ledger().filter(|_| lossless::adds_slots(arguments));
         let keys = Counts(&self.node);
         let mut machine = self.machine.lock();
@@ -246,18 +258,33 @@ impl Shared {
         self.wake.wake();
         output
     }
+
+    /// Runs a command on another node, with this node's login, and waits for the reply.
+    fn call_node(
+        &self,
+        address: &HostPort,
+        arguments: &[impl AsRef<[u8]>],
+    ) -> Result<resp::Value, LinkError> {
+        let node = &self.node;
+        let timeout = Millis(node.settings().cluster_node_timeout.get().unsigned_abs());
+        let options = Peer::Cluster.options(node, timeout).with_login(Login::of(node));
+        BlockingLink::connect(address, options)?.call(arguments)
+    }
 }
 
 impl ClusterService for Handle {
     fn call_owner(&self, slot: u16, arguments: &[Vec<u8>]) -> Result<resp::Value, OwnerError> {
-        let node = &self.shared.node;
         let address = self.server_of(slot).ok_or(OwnerError::NoOwner(slot))?;
-        let timeout = node.settings().cluster_node_timeout.get().unsigned_abs();
-        let options =
-            Peer::Cluster.options(node, base::Millis(timeout)).with_login(Login::of(node));
-        BlockingLink::connect(&address, options)
-            .and_then(|mut link| link.call(arguments))
-            .map_err(|error| OwnerError::Link(address, error.into()))
+        let reply = self.shared.call_node(&address, arguments);
+        reply.map_err(|error| OwnerError::Link(address, error.into()))
+    }
+
+    fn change_rules(&self, waiting: Arc<Waiter>, rules: placement::Rules, only_checks: bool) {
+        rules::request(&self.shared, waiting, rules, only_checks);
+    }
+
+    fn record_override(&self, item: Item, before: Option<Vec<u8>>) {
+        self.shared.record_override(item, before);
     }
 
     fn execute(

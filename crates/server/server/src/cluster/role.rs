@@ -97,8 +97,11 @@ impl Shared {
     /// commands, because [`Shared::apply_routes`] covers them meanwhile.
     pub(super) fn exclusive_for_role(&self) -> Option<Exclusive<'_>> {
         let (node, machine) = (&self.node, self.machine.lock());
-        let role =
-            if machine.is_primary() { LocalRole::Primary } else { LocalRole::Replica(machine.followed()) };
+        let role = if machine.is_primary() {
+            LocalRole::Primary
+        } else {
+            LocalRole::Replica(machine.followed())
+        };
         let holds_writes = machine.holds_writes();
         drop(machine);
         let is_unchanged = node.check_actor(Actor::Cluster).is_ok()

@@ -67,6 +67,12 @@ pub(super) fn of_machine(settings: &Settings) -> ::cluster::Settings {
         transfers_known_max: count(&settings.cluster_slot_migration_log_max_len),
         gossip_percent: count(&settings.cluster_message_gossip_perc),
         has_databases: settings.cluster_databases.get() > 1,
+        initial_databases: u32::try_from(settings.cluster_initial_databases.get()).unwrap_or(1),
+        // The setting has been validated.
+        initial_rules: placement::Rules::from_arguments(
+            &settings.cluster_initial_placement_rules.get(),
+        )
+        .unwrap_or_default(),
         endpoint: match settings.cluster_preferred_endpoint_type.get() {
             EndpointType::Ip => EndpointKind::Ip,
             EndpointType::Hostname => EndpointKind::HostName,

@@ -8,6 +8,7 @@ use base::lock::Mutex;
 use base::{NodeId, RunId};
 use engine::Node;
 use engine::connections::blocking::Waiter;
+use engine::overrides::Overrides;
 use net::wake::Wake;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,6 +32,9 @@ pub(super) struct Shared {
     pub(super) redis_channels: Mutex<Vec<(syncslots::redis::Role, syncslots::Channel)>>,
     /// The end of the log when the role or the ledger of a lossless shard last changed.
     pub(super) ledger_end: AtomicU64,
+    /// A thread is changing the placement rules.
+    pub(super) is_changing_rules: AtomicBool,
+    pub(super) overrides: Mutex<Overrides>,
     pub(super) wake: Wake,
     pub(super) stopping: AtomicBool,
 }

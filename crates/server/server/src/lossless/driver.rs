@@ -22,12 +22,19 @@ pub(super) struct Driver {
     machine: Quorum,
     host: ServerHost,
     cluster_id: Option<RunId>,
-    log_settings: LogSettings,
+    /// The renamed write commands, which cannot change.
+    renames: String,
 }
 
-fn settings(node: &Node, cluster_id: Option<RunId>, log: LogSettings) -> Settings {
+fn settings(node: &Node, cluster_id: Option<RunId>, renames: &str) -> Settings {
+    // A cluster node takes the databases of the cluster that it joins.
+    let databases = if cluster_id.is_some() {
+        &node.settings().cluster_databases
+    } else {
+        &node.settings().databases
+    };
     Settings {
-        log,
+        log: LogSettings::new(databases.count(), renames),
         lease: Millis(node.settings().lossless_lease.count()),
         election_timeout: Millis(node.settings().lossless_election_timeout.count()),
         node: cluster_id.unwrap_or(RunId::zero()),
@@ -48,20 +55,15 @@ impl Driver {
             state.file.clone(),
             state.watermark,
         );
-        let databases = if cluster_id.is_some() {
-            &node.settings().cluster_databases
-        } else {
-            &node.settings().databases
-        };
-        let log_settings = LogSettings::new(databases.count(), &node.table().renamed_writes());
+        let renames = node.table().renamed_writes();
         let is_required = node.settings().lossless.get();
         let machine = Quorum::start(
             &mut host,
-            settings(node, cluster_id, log_settings),
+            settings(node, cluster_id, &renames),
             &state.file,
             is_required,
         )?;
-        let mut driver = Driver { machine, host, cluster_id, log_settings };
+        let mut driver = Driver { machine, host, cluster_id, renames };
         driver.publish();
         Ok(driver)
     }
@@ -77,7 +79,7 @@ impl Driver {
                 self.node().services().cluster().map(engine::services::ClusterService::node_id);
             self.machine.set_settings(
                 clock::monotonic(),
-                settings(self.node(), self.cluster_id, self.log_settings),
+                settings(self.node(), self.cluster_id, &self.renames),
             );
             for message in messages.try_iter() {
                 match message {

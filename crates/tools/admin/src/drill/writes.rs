@@ -126,7 +126,8 @@ impl Writer {
 fn unique_key(slots: Option<&Slots>) -> String {
     let mut random = Random::from_system();
     loop {
-        let key = format!("redoubt-drill:{}", RunId::generate(&mut random));
+        // No placement rule applies to a key with a hash tag.
+        let key = format!("redoubt-drill:{{{}}}", RunId::generate(&mut random));
         if slots.is_none_or(|slots| slots.contains(Slot::of(key.as_bytes()).0)) {
             return key;
         }

@@ -88,6 +88,11 @@ impl NodeFiles {
         u16::try_from(self.settings().sentinel_port.get()).unwrap_or(0)
     }
 
+    /// Returns the number of databases with which a cluster node was created.
+    pub(super) fn initial_databases(&self) -> u16 {
+        u16::try_from(self.settings().cluster_initial_databases.get()).unwrap_or(u16::MAX)
+    }
+
     /// Returns the port of the endpoint, or 0.
     pub(super) fn endpoint_port(&self) -> u16 {
         let settings = self.settings();
@@ -408,6 +413,16 @@ fn add_cluster_directives(
     }
     add(&["cluster-enabled", "yes"]);
     add(&["cluster-config-file", "nodes.conf"]);
+    if plan.databases > 1
+        && !is_shared("cluster-databases")
+        && !is_shared("cluster-initial-databases")
+    {
+        add(&["cluster-initial-databases", &plan.databases.to_string()]);
+    }
+    if !plan.placement.is_empty() {
+        let rules = plan.placement.as_str().split(' ');
+        add(&["cluster-initial-placement-rules"].into_iter().chain(rules).collect::<Vec<_>>());
+    }
     if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {
         add(&["cluster-node-timeout", &plan.down_after.unwrap_or(NODE_TIMEOUT_MS).to_string()]);
     }

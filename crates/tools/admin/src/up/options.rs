@@ -1,6 +1,7 @@
 //! The command line of `redoubt up`.
 
 use clap::{Command, CommandFactory, Error, FromArgMatches, Parser};
+use placement::Rules;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -71,6 +72,14 @@ pub(super) struct Options {
     /// Number of replicas per shard [default: 1, or 2 with --lossless]
     #[arg(long, requires = "cluster", conflicts_with_all = GROUP_ONLY)]
     pub(super) replicas: Option<u16>,
+    /// Placement rules and presets of a new cluster, such as 'celery rq', which keep
+    /// the keys of an application in one slot
+    #[arg(long, value_name = "RULES", requires = "cluster", conflicts_with_all = GROUP_ONLY, verbatim_doc_comment)]
+    pub(super) placement: Option<Rules>,
+    /// Number of databases of a new cluster [default: 16]
+    #[arg(long, value_name = "N", requires = "cluster", conflicts_with_all = GROUP_ONLY)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) databases: Option<u16>,
     /// Endpoint port of the first node, for clients without cluster support; node i uses
     /// PORT + i, and 0 disables it [default: 500 above --port, if those ports are free]
     #[arg(long, value_name = "PORT", requires = "cluster", conflicts_with = "regions", conflicts_with_all = GROUP_ONLY, verbatim_doc_comment)]

@@ -6,6 +6,7 @@ use super::existing::ExistingNodes;
 use super::files::NodeFiles;
 use base::HostPort;
 use conf::Settings;
+use placement::Rules;
 use std::net::{IpAddr, ToSocketAddrs};
 
 /// The maximum number of nodes in a group.
@@ -16,6 +17,7 @@ pub(super) const SENTINEL_PORT: u16 = 26379;
 const NAME: &str = "mymaster";
 pub(super) const CLUSTER_PORT: u16 = 7000;
 const SHARDS: u16 = 3;
+const DATABASES: u16 = 16;
 /// The default number of replicas per shard.
 pub(super) const REPLICAS: u16 = 1;
 /// The cluster bus of a node listens on the node's port plus this offset.
@@ -40,6 +42,9 @@ pub(super) struct Plan {
     pub(super) ports: Vec<(u16, u16)>,
     /// The endpoint port of the first node of a cluster, if it changes; 0 disables the endpoint.
     pub(super) endpoint_port: Option<u16>,
+    /// The placement rules and the number of databases with which new nodes of a cluster start.
+    pub(super) placement: Rules,
+    pub(super) databases: u16,
     /// The passwords of the servers and of the sentinels; empty if not set.
     pub(super) passwords: (String, String),
     /// The ACL user that the nodes log in as; empty for the default user.
@@ -106,6 +111,11 @@ impl Plan {
             bind,
             adds_nodes: old.count > 0 && ports.len() > usize::from(old.count),
             endpoint_port: options.endpoint_port,
+            placement: options.placement.clone().unwrap_or_default(),
+            databases: options
+                .databases
+                .or_else(|| first.map(NodeFiles::initial_databases))
+                .unwrap_or(DATABASES),
             ports,
             is_encrypted: options.tls || first.is_some_and(NodeFiles::is_encrypted),
             changes_passwords: password.is_some() || options.user.is_some(),
@@ -117,6 +127,9 @@ impl Plan {
             down_after: options.down_after,
             failover_timeout: options.failover_timeout,
         };
+        if first.is_some_and(|first| first.initial_databases() != plan.databases) {
+            return Err(fixed_in_cluster("--databases", options));
+        }
         if !plan.user.is_empty() && plan.passwords.0.is_empty() {
             return Err(format!("the user {} requires a --password", plan.user));
         }

@@ -12,6 +12,7 @@ use crate::region::{Endpoint, Region, replicate};
 use base::HostPort;
 use base::thread::{OnPanic, require, spawn};
 use client::{ConnectionConfig, Login};
+use placement::Rules;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -63,6 +64,12 @@ pub(super) fn run(options: &Options, count: u16) -> Result<(), String> {
     let mut options = Options { dir, conf, ..options.clone() };
     let is_active_active = check_directory(&options, count)?;
     prepare_tls(&mut options, count)?;
+    if let Some(first) = first_node(&options.dir.join(name(0))).ok().filter(|_| options.cluster) {
+        // A region that is added later must match the others.
+        options.databases.get_or_insert(first.initial_databases());
+        let rules = Rules::from_arguments(&first.settings().cluster_initial_placement_rules.get());
+        options.placement = options.placement.or(rules.ok().filter(|rules| !rules.is_empty()));
+    }
     let options = &options;
     let (stop, (sender, lines)) = (super::supervise::stop_signal()?, channel());
     let mut regions = Vec::new();
@@ -215,6 +222,8 @@ fn start(
         ("--failover-timeout", options.failover_timeout.map(|ms| ms.to_string())),
         ("--shards", number(options.shards)),
         ("--replicas", number(options.replicas)),
+        ("--placement", options.placement.as_ref().map(ToString::to_string)),
+        ("--databases", number(options.databases)),
     ] {
         command.args(value.iter().flat_map(|value| [option, value]));
     }

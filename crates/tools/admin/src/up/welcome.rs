@@ -52,7 +52,7 @@ fn show(group: &Group, node: &Node, heading: String, clients: [String; 3], scree
     let (mut lines, mut examples, page) = (vec![heading], Vec::from(clients), page(node));
     if let (Address::Tcp(server), port @ 1..) = (&node.server, node.endpoint_port) {
         lines.push(format!(
-            "  endpoint  {}, for clients without cluster support (preview)",
+            "  endpoint  {}, for clients without cluster support",
             HostPort::new(server.host.clone(), port)
         ));
     }

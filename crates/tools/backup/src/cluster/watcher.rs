@@ -2,8 +2,10 @@
 
 use super::own_view::{self, OwnView, TURNS_PER_POLL};
 use crate::pool;
+use crate::rules::RuleLists;
 use base::{HostPort, Offset, thread};
 use client::member::{self, Member};
+use client::rules::NodeRules;
 use client::slots::Slots;
 use client::{ConnectionConfig, info};
 use std::collections::BTreeMap;
@@ -95,9 +97,10 @@ impl<'w> Watcher<'w> {
         Err(reason)
     }
 
-    /// Returns all primaries, as reported by a node on the majority side of any partition.
-    pub(crate) fn poll(&mut self) -> Result<Vec<Primary>, String> {
+    /// Returns all primaries and the placement rules, as reported by a node on the majority side of any partition.
+    pub(crate) fn poll(&mut self) -> Result<(Vec<Primary>, RuleLists), String> {
         let (node, members) = self.find_view()?;
+        let rules = RuleLists::of(NodeRules::parse(&self.query(&node, &["INFO", "cluster"])??)?);
         let known = members.iter().filter(|member| member.is_reachable());
         self.nodes = [node].into_iter().chain(known.map(address)).collect();
         self.nodes.push(self.seed.clone());
@@ -105,7 +108,7 @@ impl<'w> Watcher<'w> {
         let failed =
             members.iter().filter(|member| member.has_flag("fail") && !member.host.is_empty());
         self.nodes.extend(failed.map(address));
-        Ok(self.primaries(&members))
+        Ok((self.primaries(&members), rules))
     }
 
     /// Returns the own view of `member`, the primary at `index` of `count`, and its reply to INFO.

@@ -61,6 +61,9 @@ pub(super) fn run(
     } else {
         findings.add(manager, "[ERR] Nodes don't agree about configuration!")?;
     }
+    if let Some(problem) = super::rules::disagreement(cluster) {
+        findings.add(manager, problem)?;
+    }
     open_slots(manager, cluster, rules, &mut findings)?;
     coverage(manager, cluster, rules, &mut findings)?;
     if manager.flags.searches_owners {

@@ -6,7 +6,7 @@ use super::manager::{LogLevel, Manager};
 use super::node::{Failure, Node};
 use super::nodes::{self, Cluster, NodeIndex};
 use super::placement::{self, AntiAffinity, Plan};
-use super::{arguments, join};
+use super::{arguments, join, rules};
 use crate::session::CliError;
 use client::slots::Slots;
 use client::{PARALLEL_MAX, Progress};
@@ -14,14 +14,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn run(manager: &mut Manager, addresses: &[Vec<u8>]) -> Result<(), CliError> {
+    let requested = manager.flags.placement.clone();
+    let requested = requested.map(|text| rules::parse(manager, &[text])).transpose()?;
     let nodes = connect(&manager.dialer, addresses).map_err(|failure| manager.report(failure))?;
     let mut cluster = Cluster::of(nodes);
     let plan = plan(manager, &cluster)?;
     show(manager, &mut cluster, &plan)?;
+    // Nodes with different rules would never meet, so those of the first node apply unless the option names others.
+    let rules = requested.unwrap_or_else(|| rules::of(&mut cluster[0]).current);
+    if !rules.is_empty() {
+        manager.print(format!("Placement rules: {rules}\n"))?;
+    }
     let question = "Can I set the above configuration? (type 'yes' to accept): ";
     if !manager.flags.assumes_yes && !manager.confirm(question)? {
         return Ok(());
     }
+    let all = cluster.indexes();
+    cluster.try_each(manager, "Assigning rules", all, |_, node| rules::assign(node, &rules))?;
     apply(manager, &mut cluster, &plan)?;
     // Its connections are not needed next to those of the check.
     drop(cluster);

@@ -4,7 +4,7 @@ use super::check::{self, CheckOptions};
 use super::manager::{LogLevel, Manager};
 use super::node::{Node, NodeError};
 use super::nodes::{self, Cluster, NodeIndex};
-use super::{arguments, join, lossless};
+use super::{arguments, join, lossless, rules};
 use crate::session::CliError;
 
 /// Implements `add-node NEW EXISTING`. Adds a primary without slots, or a replica with `--cluster-slave`.
@@ -22,6 +22,8 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliErr
         let _ = manager.fail(format!("[ERR] Sorry, can't connect to node {new_host}:{new_port}"));
     })?;
     nodes::require_new(&mut node).map_err(|failure| manager.report(failure))?;
+    let placement = rules::of(&mut cluster[0]).current;
+    rules::assign(&mut node, &placement).map_err(|error| manager.node_failed(&node, &error))?;
     if primary.is_none() && node.lossless().is_some() {
         lossless::require_no_functions(manager, &mut cluster)?;
     } else if primary.is_none() {

@@ -217,7 +217,7 @@ fn dumps(node: &mut Node, keys: &[&[u8]]) -> Fingerprints {
     let replies = node.query_all(&requests)?;
     let dumps = replies.into_iter().skip(1).step_by(2).map(|reply| match reply.as_error() {
         // The source has already migrated this key.
-        Some(text) if text.starts_with("ASK ") => Ok(None),
+        Some(text) if resp::unwrap_redirection(&text).starts_with("ASK ") => Ok(None),
         Some(text) => Err(NodeError::Reply(text.into_owned())),
         None => Ok(reply.as_bytes().map(<[u8]>::to_vec)),
     });

@@ -16,6 +16,8 @@ pub(crate) struct ClusterOptions {
     /// The subcommand, such as `create` or `check`.
     pub(crate) subcommand: String,
     pub(crate) replicas: usize,
+    /// The unparsed placement rules of a new cluster.
+    pub(crate) placement: Option<String>,
     pub(crate) from: Option<String>,
     pub(crate) from_user: Option<String>,
     pub(crate) from_password: Option<String>,
@@ -45,6 +47,7 @@ impl Default for ClusterOptions {
         ClusterOptions {
             subcommand: String::new(),
             replicas: 0,
+            placement: None,
             from: None,
             from_user: None,
             from_password: None,
@@ -100,6 +103,7 @@ impl ClusterOptions {
             "--cluster-from-user" => self.from_user = Some(value.to_owned()),
             "--cluster-master-id" => self.primary_id = Some(value.to_owned()),
             "--cluster-pipeline" => return Some(set(&mut self.keys_at_once, value)),
+            "--cluster-placement" => self.placement = Some(value.to_owned()),
             "--cluster-replicas" => return Some(set(&mut self.replicas, value)),
             "--cluster-slots" => {
                 self.slots = value.parse().ok();

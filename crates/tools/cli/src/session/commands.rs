@@ -200,7 +200,7 @@ impl Session {
     /// Parses a MOVED or ASK error. An empty host means the current host.
     fn redirect(&self, reply: &Value) -> Option<Redirect> {
         let text = reply.as_error()?;
-        let mut words = text.split(' ');
+        let mut words = resp::unwrap_redirection(&text).split(' ');
         let is_ask = match words.next()? {
             "MOVED" => false,
             "ASK" => true,

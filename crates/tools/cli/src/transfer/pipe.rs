@@ -89,7 +89,8 @@ impl Tally {
             self.replies += 1;
             if let Some(text) = reply.as_error() {
                 self.errors += 1;
-                self.has_redirects |= text.starts_with("MOVED ") || text.starts_with("ASK ");
+                let error = resp::unwrap_redirection(&text);
+                self.has_redirects |= error.starts_with("MOVED ") || error.starts_with("ASK ");
                 console.print_error(text.as_bytes());
             }
         }

@@ -56,7 +56,8 @@ impl Subscription {
             (Method::Notifications, ["PSUBSCRIBE", NOTIFICATIONS])
         };
         connection.call(&request)?;
-        let mut names = (0..u32::MAX).map(|number| format!("redoubt-migrate-probe:{number}"));
+        // No placement rule applies to a key with a hash tag.
+        let mut names = (0..u32::MAX).map(|number| format!("redoubt-migrate-probe:{{{number}}}"));
         let probe_key = names
             .find(|name| shard.slots.contains(Slot::of(name.as_bytes()).0))
             .unwrap_or_default();

@@ -19,6 +19,7 @@ const REVISIONS: &str = "revisions.json";
 const MANIFEST: &str = "manifest.json";
 const DOMAIN: &str = "domain";
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
+const DATABASES: &str = "cluster-initial-databases";
 const DOWN_AFTER: &str = "down-after-milliseconds";
 /// Present if the group was created with [`UnreachableNodes::Wait`] as its default.
 const WAITS_FOR_NODES: &str = "waits-for-nodes";
@@ -40,6 +41,7 @@ impl StoredState {
         Environment {
             domain: text(DOMAIN).cloned(),
             node_timeout_ms: text(NODE_TIMEOUT).and_then(|text| text.parse().ok()),
+            cluster_databases: text(DATABASES).and_then(|text| text.parse().ok()),
             down_after_ms: text(DOWN_AFTER).and_then(|text| text.parse().ok()),
             unreachable_nodes: text(WAITS_FOR_NODES)
                 .map_or(UnreachableNodes::Inherited, |_| UnreachableNodes::Wait),
@@ -134,6 +136,7 @@ fn defaults(environment: &Environment) -> BTreeMap<String, String> {
     let entries = [
         (DOMAIN, environment.domain.clone()),
         (NODE_TIMEOUT, text(environment.node_timeout_ms)),
+        (DATABASES, text(environment.cluster_databases)),
         (DOWN_AFTER, text(environment.down_after_ms)),
         (WAITS_FOR_NODES, waits.then(|| "true".to_owned())),
     ];

@@ -70,6 +70,9 @@ fn settings(group: &Group, place: u16) -> String {
     // The default comes first, so that the user's value replaces it.
     let timeout = group.environment.node_timeout_ms.filter(|_| group.is_sharded());
     let mut text = timeout.map(|ms| format!("cluster-node-timeout {ms}\n")).unwrap_or_default();
+    let has_endpoint = group.is_sharded() && group.endpoint_port().is_some();
+    let databases = group.environment.cluster_databases.filter(|_| has_endpoint);
+    text.extend(databases.map(|count| format!("cluster-initial-databases {count}\n")));
     text.push_str(&lines(&group.settings));
     if let Shape::Sharded { forwards: true, .. } = group.shape {
         text.push_str("cluster-forward yes\n");

@@ -3,6 +3,7 @@
 use super::RunningPod;
 use crate::consent::{Consent, DATA_LOSS, Refusal};
 use crate::group::{Group, Member, Shape, sizes};
+use crate::kinds::PLACEMENT_SETTING;
 use crate::objects;
 
 /// The token that lets clients connect without credentials.
@@ -57,6 +58,7 @@ pub(super) fn of_edit(
         consent.require(DATA_LOSS, consequence)?;
     }
     check_databases(old, new, pods)?;
+    check_placement(old, new)?;
     check_encryption(old, new, pods, consent)?;
     // `maxmemory` applies at once to the pods that have the same limit, so it must be checked even if `good` is smaller.
     let is_revert = capacity(new) >= capacity(good) && pods.iter().all(|pod| pod.usage.is_none());
@@ -90,6 +92,18 @@ pub(super) fn of_rollout(
         return Ok(());
     }
     check_memory(good, new, capacity(new), pods, consent)
+}
+
+/// Refuses other placement rules for an existing cluster, whose nodes would ignore them.
+fn check_placement(old: &Group, new: &Group) -> Result<(), Refusal> {
+    let rules =
+        |group: &Group| group.effective(PLACEMENT_SETTING, 0).cluster_initial_placement_rules.get();
+    if !old.is_sharded() || rules(old) == rules(new) {
+        return Ok(());
+    }
+    let message = "cannot change the placement rules in the manifest of an existing cluster; restore them, and run \
+                   `redoubt cli --cluster set-placement` in one of its pods";
+    Err(Refusal { reason: "InvalidManifest", message: message.to_owned() })
 }
 
 /// Refuses to remove a database that has keys. Consent would not help, because the servers could not load their data.

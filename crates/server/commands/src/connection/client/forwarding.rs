@@ -1,7 +1,8 @@
 //! The internal commands that a forwarding node sends on behalf of a client.
 //!
 //! Every authenticated user may run them, since none grants anything: RESTRICT only removes rights, FANOUT only narrows a
-//! query or acts like READONLY, FORWARDER only changes the form of replies, and the others only concern the connection's own writes.
+//! query or acts like READONLY, FORWARDER only changes the form of replies, WAKE only makes another link try again, and the
+//! others only concern the connection's own writes.
 
 use acl::Users;
 use base::{Offset, RunId};
@@ -94,6 +95,25 @@ pub(super) const FANOUT: Command = Command {
     run: fan_out,
     subcommands: &[],
 };
+
+pub(super) const WAKE: Command = Command {
+    spec: CommandSpec {
+        name: "wake",
+        summary: "Internal: wakes the next poll link that waits for a queue, instead of this one.",
+        args: &[Arg::bytes("queue")],
+        reply: &[ReplyShape::Status("OK")],
+        ..ROW
+    },
+    run: wake,
+    subcommands: &[],
+};
+
+fn wake(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
+    require_login(cx)?;
+    cx.node.wake_poller(&(cx.session.db, args.bytes()?.into()));
+    cx.reply.ok();
+    Ok(())
+}
 
 fn fan_out(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     require_login(cx)?;

@@ -73,6 +73,7 @@ pub const CLIENT: Command = Command {
         &tracking::TRACKINGINFO,
         &unblock::UNBLOCK,
         &pause::UNPAUSE,
+        &forwarding::WAKE,
         &forwarding::WRITEOFFSET,
         &forwarding::WRITEPOSITION,
     ],

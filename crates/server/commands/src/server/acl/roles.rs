@@ -5,6 +5,7 @@
 use super::{ADMIN, EXCLUSIVE, replicated, users};
 use acl::{SetError, Users, replies};
 use engine::connections::user_definitions::role_record_name;
+use engine::overrides::Kind;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
 use spec::{Arg, CommandSpec, EndpointRoute, ReplyShape, Secrets};
@@ -103,9 +104,9 @@ fn change(
         names.iter().flat_map(|name| all.with_role(name)).map(|user| user.name().to_vec()).collect()
     };
     let changed: Vec<&[u8]> = changed.iter().map(Vec::as_slice).collect();
-    users::change(cx, args, &changed, |all| {
-        edit(all).map_err(|error| CommandError::Text(format!("ERR {error}")))
-    })
+    let edit =
+        |all: &mut Users| edit(all).map_err(|error| CommandError::Text(format!("ERR {error}")));
+    cx.overriding(Kind::Role, names, |cx| users::change(cx, args, &changed, edit))
 }
 
 fn get_role(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

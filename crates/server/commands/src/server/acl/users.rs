@@ -3,6 +3,7 @@
 use super::{ADMIN, EXCLUSIVE, replicated};
 use crate::connection::client;
 use acl::{Users, replies};
+use engine::overrides::Kind;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
 use spec::{Arg, CommandSpec, EndpointRoute, ReplyShape, Secrets};
@@ -94,10 +95,11 @@ fn set_user(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let name = args.bytes()?;
     let rules: Vec<&[u8]> = args.arguments().collect();
     let context = cx.node.connections().accounts().rule_context();
-    change(cx, args, &[name], |users| {
+    let edit = |users: &mut Users| {
         let result = users.set(name, &rules, &context);
         result.map(|()| ok()).map_err(|error| CommandError::Text(format!("ERR {error}")))
-    })
+    };
+    cx.overriding(Kind::User, &[name], |cx| change(cx, args, &[name], edit))
 }
 
 /// Returns the reply `OK`.
@@ -110,10 +112,11 @@ fn delete_users(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if names.contains(&acl::DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
     }
-    change(cx, args, &names, |users| {
+    let edit = |users: &mut Users| {
         let deleted = names.iter().filter(|name| users.remove(name)).count();
         Ok(Value::Integer(i64::try_from(deleted).unwrap_or(i64::MAX)))
-    })
+    };
+    cx.overriding(Kind::User, &names, |cx| change(cx, args, &names, edit))
 }
 
 /// Changes the users in `names`, closes the connections that are no longer authorized, and sends the reply of `edit`.

@@ -4,6 +4,7 @@
 //! settings.
 
 use conf::{Action, Caller, SetError, table};
+use engine::overrides::Kind;
 use engine::services::SettingRefused;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use persist::append_only;
@@ -62,8 +63,14 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(refusal(&SetError::Apply(name.to_owned(), reason.to_owned())));
     }
     cx.keys.release();
+    let rows = pairs.iter().filter_map(|(name, _)| table::row(name));
+    let names: Vec<&[u8]> = rows.map(|row| row.name.as_bytes()).collect();
+    cx.overriding(Kind::Setting, &names, |cx| change(cx, &pairs))
+}
+
+fn change(cx: &mut Context<'_>, pairs: &[(&[u8], &[u8])]) -> CommandResult {
     let settings = cx.node.settings();
-    let change = settings.change(&pairs, caller(cx)).map_err(|error| refusal(&error))?;
+    let change = settings.change(pairs, caller(cx)).map_err(|error| refusal(&error))?;
     let actions = change.actions();
     if let Err((failed, error)) = perform(cx, actions.range(..)) {
         settings.undo(change);

@@ -22,6 +22,7 @@ mod stats;
 mod threads;
 mod tier;
 mod tls;
+mod totals;
 
 pub(crate) use lossless::section as lossless_section;
 
@@ -31,7 +32,6 @@ pub use docs::markdown as info_markdown;
 use engine::connections::client::ClientFlag;
 use engine::forwarding::Reach;
 use engine::{Args, Command, CommandError, CommandResult, Context};
-use resp::Value;
 pub use server::os;
 use spec::{Arg, Category, CommandSpec, Flag, Group, ReplyShape};
 pub use stats::{kilobytes, names as stats_names};
@@ -145,9 +145,18 @@ const SECTIONS: &[Section] = &[
         ..Section::new(&["latencystats"], "Latencystats")
     },
     Section {
-        fields: &[Field::Always("cluster_enabled", |info| {
-            context::flag(info.node.data().slots().is_on() && !info.is_endpoint)
-        })],
+        fields: &[
+            Field::Always("cluster_enabled", |info| {
+                context::flag(info.node.data().slots().is_on() && !info.is_endpoint)
+            }),
+            Field::When("cluster_placement_rules", |info| {
+                let rules = &info.node.data().slots().routes().rules;
+                (!rules.is_empty()).then(|| rules.to_string())
+            }),
+            Field::When("cluster_previous_placement_rules", |info| {
+                info.node.data().slots().routes().previous_rules.as_ref().map(ToString::to_string)
+            }),
+        ],
         ..Section::new(&["cluster"], "Cluster")
     },
     Section {
@@ -198,7 +207,9 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     (context.is_endpoint, context.is_part) =
         (cx.session.info.has(ClientFlag::Endpoint), cx.is_endpoint_part());
     context.scans_keys = names.iter().any(|name| name.eq_ignore_ascii_case(b"keysizes"));
-    let (mut text, mut keyspace_at) = (String::with_capacity(TEXT_BYTES), None);
+    let spans_shards = cx.session.info.has(ClientFlag::AllShards) && !context.is_part;
+    let mut text = String::with_capacity(TEXT_BYTES);
+    let mut summed: Vec<&[u8]> = Vec::new();
     for (section, _) in SECTIONS.iter().zip(requested).filter(|(_, requested)| *requested) {
         if !text.is_empty() {
             text.push_str("\r\n");
@@ -207,31 +218,27 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             "Replication" if context.is_endpoint => {
                 show(&replication::OF_ENDPOINT, &context, &mut text);
             }
-            "Keyspace" if cx.session.info.has(ClientFlag::AllShards) && !context.is_part => {
+            "Keyspace" if spans_shards && !cx.may_block() => {
+                return Err(CommandError::spans_shards("info keyspace"));
+            }
+            "Keyspace" if spans_shards => {
                 show(&Section { fields: &[], ..*section }, &context, &mut text);
-                keyspace_at = Some(text.len());
             }
             _ => show(section, &context, &mut text),
         }
+        if spans_shards && cx.may_block() && totals::SECTIONS.contains(&section.heading) {
+            summed.push(section.heading.as_bytes());
+        }
     }
     extensions::sections(cx.node, &names, &mut text);
-    match keyspace_at {
-        None => cx.reply.verbatim(*b"txt", text),
-        Some(_) if !cx.may_block() => return Err(CommandError::spans_shards("info keyspace")),
-        Some(at) => {
-            let (request, parts) = (args.request(), Reach::AllPrimaries);
-            let has_other_sections = text.matches("# ").count() > 1;
-            cx.gather(request, (parts, &[request.argument(0), b"keyspace"]), move |replies| {
-                // Clients check their connection with INFO, also while a shard is down.
-                let lines = match replies.iter().find_map(Value::as_error) {
-                    Some(error) if has_other_sections => format!("keyspace_error:{error}\r\n"),
-                    Some(error) => return Value::Error(error.as_bytes().to_vec()),
-                    None => keyspace::merge(&replies),
-                };
-                let text = [&text[..at], &lines, &text[at..]].concat();
-                Value::Verbatim { kind: *b"txt", text: text.into_bytes() }
-            });
-        }
+    if summed.is_empty() {
+        cx.reply.verbatim(*b"txt", text);
+    } else {
+        let request = args.request();
+        summed.insert(0, request.argument(0));
+        cx.gather(request, (Reach::AllPrimaries, &summed), move |replies| {
+            totals::merge(&text, &replies)
+        });
     }
     Ok(())
 }

@@ -4,11 +4,12 @@
 //! unsubscribed and notified. A watched or tracked key that has moved counts as changed, because this node no longer
 //! sees its changes.
 
-use super::routing::connection_flags;
+use super::routing::{connection_flags, for_client};
+use super::rules::is_moving;
 use crate::connections::mailbox::{Answer, Message};
 use crate::node::Node;
 use base::Offset;
-use cluster::{ClientFlags, CommandAccess, Kind, Owner, Routes};
+use cluster::{ClientFlags, CommandAccess, Kind, Owner, Redirect, Routes};
 use keyspace::{Exclusive, Slot};
 use spec::Flag;
 use std::sync::Arc;
@@ -56,10 +57,8 @@ impl Node {
         let is_lost =
             |slot: u16| before.owner(slot) == Owner::Me && routes.owner(slot) != Owner::Me;
         if (0..keyspace::SLOT_COUNT).any(is_lost) {
-            self.data()
-                .keyspace()
-                .each_shard(|_, shard| shard.invalidate_watches(|slot| is_lost(slot.0)));
             let is_lost_key = |key: &[u8]| is_lost(Slot::of(key).0);
+            self.data().keyspace().each_shard(|_, shard| shard.invalidate_watches(is_lost_key));
             self.connections().tracking().invalidate_moved(
                 self.connections().clients(),
                 self.connections().loops(),
@@ -67,6 +66,7 @@ impl Node {
             );
         }
         self.redirect_waiting(routes);
+        self.wake_all_pollers(|key| is_lost(Slot::of(key).0) || is_moving(routes, key));
         for (name, id) in self.connections().pubsub().listeners_to_shards() {
             if !routes.is_in_own_shard(Slot::of(&name).0)
                 && let Some(client) = self.connections().clients().get(id)
@@ -87,7 +87,12 @@ impl Node {
             let request_flags =
                 ClientFlags { is_asking: true, ..connection_flags(&waiting.client) };
             let slots = waiting.keys.iter().map(|key| Slot::of(key).0);
-            if let Err(redirect) = routes.route(slots, wanted, request_flags)
+            let routed = if waiting.keys.iter().any(|key| is_moving(routes, key)) {
+                Err(Redirect::RulesChanging)
+            } else {
+                routes.route(slots, wanted, request_flags)
+            };
+            if let Err(redirect) = routed
                 && waiting.claim()
             {
                 self.connections().waiters().remove(&waiting);
@@ -95,7 +100,8 @@ impl Node {
                 let answer = if is_forwarded {
                     Answer::Moved
                 } else {
-                    Answer::Refused(redirect.to_string())
+                    let key = waiting.keys.first().map(|key| &**key);
+                    Answer::Refused(for_client(redirect, &waiting.client, key).to_string())
                 };
                 self.connections().loops().answer(waiting, answer, Offset(0));
             }

@@ -1,13 +1,14 @@
 //! Decides from the slots of a command whether it runs on this node.
 
 use super::Slots;
+use super::rules::is_moving;
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
 use crate::connections::client::{ClientFlag, ClientInfo};
 use crate::error::CommandError;
 use crate::gates::Admission;
 use crate::node::Node;
-use cluster::{ClientFlags, CommandAccess, Kind, Route};
+use cluster::{ClientFlags, CommandAccess, Kind, PendingRoute, Redirect, Route};
 use keyspace::Slot;
 use spec::Flag;
 use std::sync::atomic::Ordering;
@@ -41,8 +42,18 @@ impl Slots {
             _ => settings.cluster_allow_reads_when_down.get(),
         };
         let wanted = CommandAccess { kind, runs_when_down };
-        let routed = self.routes().route(slots_of(case), wanted, request_flags(case));
-        routed.map_err(CommandError::Redirect)
+        let routes = self.routes();
+        let keys = || all_named(case).map(|(key, _)| key);
+        if routes.previous_rules.is_some() && keys().any(|key| is_moving(&routes, key)) {
+            return Err(CommandError::Redirect(Redirect::RulesChanging));
+        }
+        let explain = |redirect| for_client(redirect, &case.session.info, keys().next());
+        match routes.route(slots_of(case), wanted, request_flags(case)) {
+            Ok(Route::Depends(PendingRoute::Leaving(ask))) => {
+                Ok(Route::Depends(PendingRoute::Leaving(explain(ask))))
+            }
+            routed => routed.map_err(|redirect| CommandError::Redirect(explain(redirect))),
+        }
     }
 
     /// Like [`Slots::is_served_locally`]. `only` is the single slot of the command's keys, if known; a primary then needs
@@ -50,6 +61,7 @@ impl Slots {
     pub(crate) fn is_plain(&self, case: &Admission<'_>, only: Option<Slot>) -> bool {
         only.is_some_and(|Slot(slot)| self.is_stable(slot))
             && !self.of_primary.load(Ordering::Relaxed)
+            && !self.has_previous_rules.load(Ordering::Relaxed)
             || self.is_served_locally(case)
     }
 
@@ -64,6 +76,7 @@ impl Slots {
             reads_replicas && kind_of(case) == Kind::Read
         };
         self.is_stable(slot)
+            && !self.has_previous_rules.load(Ordering::Relaxed)
             && (!self.of_primary.load(Ordering::Relaxed) || may_have())
             && slots.all(|other| other == slot)
     }
@@ -84,6 +97,15 @@ impl Node {
             self.data().slots().set(&other.data().slots().routes());
         }
     }
+}
+
+/// Explains a redirection of `key` that `client` could not follow, because it does not apply the placement rules.
+pub(super) fn for_client(redirect: Redirect, client: &ClientInfo, key: Option<&[u8]>) -> Redirect {
+    let is_placed = matches!(redirect, Redirect::Moved { .. } | Redirect::Ask { .. })
+        && !client.has(ClientFlag::Forwarder)
+        && !client.has(ClientFlag::AllShards)
+        && key.is_some_and(|key| Slot::of(key) != Slot::without_rules(key));
+    if is_placed { Redirect::Placed(Box::new(redirect)) } else { redirect }
 }
 
 /// Returns the arguments that hash to slots: keys, or shard channels (marked `true`).

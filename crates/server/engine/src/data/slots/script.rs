@@ -1,6 +1,7 @@
 //! Slot checks for scripts and functions. A script runs on the node that serves its keys. It may access only one slot,
 //! unless it declares `allow-cross-slot-keys` or declares no flags at all.
 
+use super::rules::{quoted, remedy};
 use super::{Slots, named};
 use crate::args::Request;
 use crate::command::CommandEntry;
@@ -61,22 +62,15 @@ impl Slots {
         self.route_as(case, kind).map(|_| ())
     }
 
-    /// Checks whether a script may call a command, as far as that is known before its keys are locked.
-    pub(crate) fn admit_call(
-        &self,
-        case: &Admission<'_>,
-        reach: &mut SlotScope,
-    ) -> Result<(), CommandError> {
-        if !self.is_served_locally(case) {
-            self.route(case).map_err(|error| error_for_script(&error))?;
-        }
-        if !reach.includes(case.command, case.request) {
-            let text = "ERR Script attempted to access keys that do not hash to the same slot";
-            return Err(CommandError::text(text));
-        }
-        Ok(())
+    /// Checks whether this node serves the keys of a command that a script calls, as far as that is known before they are locked.
+    pub(crate) fn admit_call(&self, case: &Admission<'_>) -> Result<(), CommandError> {
+        if self.is_served_locally(case) { Ok(()) } else { self.route(case).map(drop) }
     }
 }
+
+/// The error for a key that is not in the scope of its script.
+pub(crate) const OUT_OF_SCOPE: &str =
+    "ERR Script attempted to access keys that do not hash to the same slot";
 
 /// Converts a redirection into the error that a script receives.
 pub(crate) fn error_for_script(error: &CommandError) -> CommandError {
@@ -89,4 +83,26 @@ pub(crate) fn error_for_script(error: &CommandError) -> CommandError {
         }
         _ => "ERR Script attempted to access a non local key in a cluster node",
     })
+}
+
+/// Returns the error for a client of the endpoint whose script was rolled back, because a command with these `keys` has caused
+/// `redirect`. `declared` is the script's first key. After a temporary cause, the endpoint runs the script again.
+pub(crate) fn error_after_rollback<'a>(
+    redirect: &Redirect,
+    declared: Option<&[u8]>,
+    mut keys: impl Iterator<Item = &'a [u8]>,
+) -> CommandError {
+    let foreign =
+        keys.find(|key| declared.is_none_or(|declared| Slot::of(key) != Slot::of(declared)));
+    match (redirect, foreign) {
+        (Redirect::Moved { .. } | Redirect::CrossSlot | Redirect::NotServed, Some(key)) => {
+            CommandError::Text(format!(
+                "CROSSSLOT The script was rolled back, because it has accessed the key '{}' in another slot without \
+                 declaring it. {}",
+                quoted(key),
+                remedy(declared.into_iter().chain([key]))
+            ))
+        }
+        _ => CommandError::Redirect(Redirect::TryAgain),
+    }
 }

@@ -36,7 +36,7 @@ impl CopyProgress {
     /// Returns whether `key` was copied before the log offset `at`, so that a change at that offset must be forwarded.
     /// A key that has not been copied yet will be copied with all its changes.
     pub(super) fn needs_forwarding(&self, key: &[u8], at: Offset) -> bool {
-        let KeyLocation { hash, slot } = KeyLocation::of(key);
+        let KeyLocation { hash, slot, .. } = KeyLocation::of(key);
         let portions = self.portions.get(&slot.0).map_or(&[][..], Vec::as_slice);
         let portion = portions.get(portions.partition_point(|(through, _)| *through < hash));
         let copied = portion.map(|(_, copied)| *copied);

@@ -63,7 +63,7 @@ fn is_fixed(line: &str) -> bool {
     line.starts_with(MEMORY_LIMIT_COMMENT)
         || is_path
         // The template names that port.
-        || name.starts_with("endpoint-")
+        || ["endpoint-port", "endpoint-tls-port"].contains(&name.as_str())
         || ["rename-command", "loadmodule"].contains(&name.as_str())
         || row.is_some_and(|row| row.mutability == Mutability::Immutable)
 }
