@@ -2,7 +2,7 @@
 
 use super::connection::{Connection, node_in, text};
 use super::history::Place;
-use super::setup::{FENCE, PORT, SENTINEL_PORT};
+use super::setup::{ENDPOINT, ENDPOINT_PORT, FENCE, PORT, SENTINEL_PORT};
 use super::supervisor::Node;
 use super::workload::{CONSUME, SEARCH, elements, expand};
 use super::world::{Checked, Violation, World};
@@ -10,7 +10,7 @@ use crate::kernel::HostId;
 use std::time::Duration;
 
 /// The errors that promise that a command has not run.
-const REJECTIONS: [&str; 10] = [
+const REJECTIONS: [&str; 11] = [
     "ASK",
     "CLUSTERDOWN",
     "EXECABORT",
@@ -19,6 +19,7 @@ const REJECTIONS: [&str; 10] = [
     "MISCONF",
     "MOVED",
     "OOM",
+    "PLACEMENT",
     "READONLY",
     "TRYAGAIN",
 ];
@@ -58,12 +59,14 @@ impl World<'_> {
             }
             // A client with an outdated address can reach any node.
             let contact = self.pick(&nodes);
-            let node = if self.one_in(4) {
+            let port =
+                if self.setup.has(ENDPOINT) && !self.one_in(4) { ENDPOINT_PORT } else { PORT };
+            let node = if port == ENDPOINT_PORT || self.one_in(4) {
                 Some(contact)
             } else {
                 self.discover(host, contact, tag).await
             };
-            let Some(mut connection) = node.map(|node| self.connect(host, node, PORT)) else {
+            let Some(mut connection) = node.map(|node| self.connect(host, node, port)) else {
                 continue;
             };
             while self.has_load.get() && self.request(&mut connection, tag).await? {
@@ -169,13 +172,15 @@ impl World<'_> {
         ));
         let Some(last) = replies.and_then(|mut replies| replies.pop()) else { return Err(reply) };
         if last.is_error() {
-            if is_rejection(&last) {
+            // The endpoint closes the connection if the outcome is unknown.
+            if is_rejection(&last) || connection.port == ENDPOINT_PORT && reply.contains("-IOERR") {
                 self.history.borrow_mut().reject(element);
             }
             return Err(reply);
         }
         self.history.borrow_mut().acknowledge(element, self.now());
         self.count("acknowledged writes", 1);
+        self.count("writes through the endpoint", (connection.port == ENDPOINT_PORT).into());
         Ok(element)
     }
 

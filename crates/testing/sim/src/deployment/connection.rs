@@ -15,6 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection. After a failed call it must be dropped.
 pub(super) struct Connection<'a> {
     pub(super) node: HostId,
+    pub(super) port: u16,
     /// The time for which a call waits for its replies.
     pub(super) timeout: Duration,
     world: &'a World<'a>,
@@ -30,7 +31,7 @@ impl World<'_> {
         network
             .connect(socket, SocketAddrV4::new(address_of(node), port))
             .expect("the node exists");
-        Connection { node, timeout: TIMEOUT, world: self, host, socket }
+        Connection { node, port, timeout: TIMEOUT, world: self, host, socket }
     }
 
     /// Sends one command as the administrator. Returns the text of the reply, which is empty if there is none.

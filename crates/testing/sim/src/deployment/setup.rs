@@ -17,6 +17,11 @@ use std::time::Duration;
 
 pub(super) const PORT: u16 = 6379;
 pub(super) const SENTINEL_PORT: u16 = 26379;
+pub(super) const ENDPOINT_PORT: u16 = 6378;
+/// Most connections of the clients go to the endpoint of any node in the runs that have this setting.
+pub(super) const ENDPOINT: &str = "endpoint-port 6378";
+/// The keys have a prefix instead of a hash tag in the runs that have this setting.
+const RULES: &str = "cluster-initial-placement-rules {b}b: (?<tag>[ac]):";
 pub(super) const FENCE: &str = "fence-isolated-primary yes";
 /// The clients use a search index in the runs that have this setting.
 const SEARCH_WORKERS: &str = "search-workers 1";
@@ -184,14 +189,18 @@ fn draw_settings(topology: Topology, options: &Options, random: &mut Random) -> 
             &["replica-forward yes", FENCE, "sentinel fast-failover main yes"][..]
         }
         Topology::Cluster | Topology::ClusterRegions => {
-            &["cluster-forward yes", "cluster-fast-failover yes"]
+            &["cluster-forward yes", "cluster-fast-failover yes", ENDPOINT, RULES]
         }
         Topology::LosslessGroup | Topology::LosslessSource => {
             &["replica-forward yes", "lossless-lease 0"]
         }
-        Topology::LosslessCluster => {
-            &["cluster-forward yes", "lossless-lease 0", "cluster-fast-failover yes"]
-        }
+        Topology::LosslessCluster => &[
+            "cluster-forward yes",
+            "lossless-lease 0",
+            "cluster-fast-failover yes",
+            ENDPOINT,
+            RULES,
+        ],
     };
     let mut settings =
         vec![if topology.is_lossless() { "appendonly yes" } else { pick(random, &PERSISTENCE) }];
@@ -280,9 +289,10 @@ impl Setup {
             || self.regions.iter().any(|region| region.is_cluster && region.nodes.contains(&node))
     }
 
-    /// Returns the hash tags that the clients use. They start on different shards.
+    /// Returns the hash tags that the clients use, or the prefixes that stand for them. They start on different shards.
     pub(super) fn tags(&self) -> &'static [&'static str] {
-        &["{b}", "{a}", "{c}"][..self.sites()[0].len()]
+        let tags = if self.has(RULES) { &["b:", "a:", "c:"] } else { &["{b}", "{a}", "{c}"] };
+        &tags[..self.sites()[0].len()]
     }
 
     /// Returns the shards of each group or cluster. With a passive region, the first starts as the active one.

@@ -2,7 +2,7 @@
 
 use super::elections::Elections;
 use super::history::History;
-use super::setup::{Options, PORT, Setup};
+use super::setup::{ENDPOINT_PORT, Options, PORT, Setup};
 use super::supervisor::Node;
 use super::workload::elements;
 use crate::draw::{between, pick};
@@ -142,7 +142,7 @@ impl World<'_> {
     pub(super) fn read_packets(&self) -> Checked {
         let packets = std::mem::take(&mut self.kernel().network.captured);
         for Capture { path, port, bytes } in packets {
-            if port == PORT && bytes.contains(&b'#') {
+            if [PORT, ENDPOINT_PORT].contains(&port) && bytes.contains(&b'#') {
                 let elements = elements(&String::from_utf8_lossy(&bytes));
                 self.history.borrow_mut().route(&elements, path.1);
             }
