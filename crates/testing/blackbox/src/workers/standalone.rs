@@ -14,7 +14,7 @@ use std::path::PathBuf;
 pub enum Delivery {
     /// The job runs.
     AtLeastOnce,
-    /// A job is not delivered again if the reply to its pop is lost, so each kill can lose one.
+    /// A job that the worker is fetching is lost, or delivered again only after the run. Each kill can affect one.
     UnacknowledgedPop,
     /// Pub/Sub stores nothing.
     AtMostOnce,
