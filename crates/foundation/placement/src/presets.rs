@@ -56,8 +56,9 @@ pub(crate) fn expand(word: &str) -> Vec<String> {
     };
     let mut rules = vec![format!("{{{}}}{}", preset.name, preset.shared)];
     rules.extend(preset.captured.map(str::to_owned));
-    let prefixes: Vec<String> =
-        prefixes.split(',').filter(|prefix| !prefix.is_empty()).map(escape).collect();
+    // `queue*` means the same as `queue`.
+    let prefixes = prefixes.split(',').map(|prefix| prefix.trim_end_matches('*'));
+    let prefixes: Vec<String> = prefixes.filter(|prefix| !prefix.is_empty()).map(escape).collect();
     if !prefixes.is_empty() {
         rules.push(format!("{{{}}}{}", preset.name, prefixes.join("|")));
     }
@@ -113,7 +114,7 @@ mod tests {
 
     #[test]
     fn prefixes_join_the_slot_of_a_preset() {
-        let rules = Rules::parse("Celery=high,a.b celery").unwrap();
+        let rules = Rules::parse("Celery=high*,a.b celery").unwrap();
         for (key, expected) in [
             ("high\x06\x166", Some("celery")),
             ("a.b", Some("celery")),

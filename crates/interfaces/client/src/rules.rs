@@ -56,13 +56,27 @@ pub fn change(
     on_all("CHECK-PLACEMENT")?;
     if let Err(mut error) = on_all("SET-PLACEMENT") {
         // A client has created an affected key since the check.
+        let mut is_restored = true;
         for (node, old) in primaries.iter().zip(before) {
             if let Err(cause) = send(node, "SET-PLACEMENT", &old.current) {
+                is_restored = false;
                 error = format!("{error}\nCannot restore the previous rules: {cause}");
             }
         }
+        // Until then, the nodes would refuse another change.
+        if is_restored {
+            settle(primaries, read)?;
+        }
         return Err(error);
     }
+    settle(primaries, read)
+}
+
+/// Waits until no primary remembers previous rules.
+fn settle(
+    primaries: &[HostPort],
+    read: impl Fn(&HostPort) -> Result<NodeRules, String>,
+) -> Result<(), String> {
     let deadline = clock::monotonic() + SETTLE_MAX;
     for node in primaries {
         while read(node)?.previous.is_some() {

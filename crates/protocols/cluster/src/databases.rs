@@ -5,23 +5,9 @@
 //! `cluster-initial-databases`, and an empty one follows the cluster that it joins.
 
 use crate::action::Level;
+use crate::layout_state::Databases;
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::wire::{Header, MessageFlags};
-
-/// The databases of this node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Databases {
-    /// Their number, if it is above 1 and does not come from `cluster-databases`.
-    pub(crate) implicit: Option<u32>,
-    /// This node has been invited to a cluster that it can join only after a switch.
-    must_switch: bool,
-}
-
-impl Databases {
-    pub(crate) fn new(implicit: Option<u32>) -> Databases {
-        Databases { implicit: implicit.filter(|count| *count > 1), must_switch: false }
-    }
-}
 
 impl Cluster {
     /// Returns the number of databases that replaces a `cluster-databases` of 1.

@@ -20,11 +20,11 @@
 //! plaintext port into the address and add `tls-port`. Without such a field, the port is the TLS port if the bus is
 //! encrypted.
 
-use crate::databases::Databases;
+use crate::layout_state::{Change, Databases, Placement};
 use crate::machine::Cluster;
 use crate::moves::{Grant, Move};
 use crate::node::{Health, Node, Role};
-use crate::rules::{Change, Placement};
+use crate::settings::Settings;
 use crate::slots::{SLOTS, SlotSet};
 use crate::wire::Address;
 use base::random::Random;
@@ -97,6 +97,16 @@ pub struct SavedConfig {
 }
 
 impl SavedConfig {
+    /// Returns the state of a node that starts without a file.
+    pub(crate) fn initial(settings: &Settings, random: &mut Random) -> SavedConfig {
+        let databases = (!settings.has_databases).then_some(settings.initial_databases);
+        SavedConfig {
+            placement: Placement::new(settings.initial_rules.clone()),
+            databases: Databases::new(databases),
+            ..SavedConfig::new(random)
+        }
+    }
+
     /// Creates the state of a new node, which has only a random ID.
     pub(crate) fn new(random: &mut Random) -> SavedConfig {
         SavedConfig {

@@ -29,6 +29,7 @@ mod grants;
 mod health;
 mod heartbeat;
 mod invariants;
+mod layout_state;
 mod ledger;
 mod links;
 mod lossless;

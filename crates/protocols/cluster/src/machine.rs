@@ -10,18 +10,17 @@
 //! input's changes.
 
 use crate::action::{Action, Level, LinkId};
-use crate::databases::Databases;
 use crate::dispute_state::Disputes;
 use crate::election::Election;
 use crate::file::SavedConfig;
 use crate::health::ClusterHealth;
+use crate::layout_state::{Databases, Placement};
 use crate::ledger::ShardRole;
 use crate::links::Link;
 use crate::manual_failover::{FailoverPause, ManualFailover};
 use crate::moves::{Move, Repair};
 use crate::node::{Forgotten, Handshake, Node, OwnEpochs};
 use crate::restart::RestartProtection;
-use crate::rules::Placement;
 use crate::schedule::Schedule;
 use crate::settings::{Facts, Faults, NODE_TIMEOUT_MIN, Settings};
 use crate::slots::SlotSet;
@@ -162,13 +161,7 @@ impl Cluster {
         now: Millis,
     ) -> Cluster {
         let is_new = saved.is_none();
-        let mut saved = saved.unwrap_or_else(|| SavedConfig::new(&mut random));
-        if is_new {
-            saved.placement = Placement::new(settings.initial_rules.clone());
-            saved.databases = Databases::new(
-                Some(settings.initial_databases).filter(|_| !settings.has_databases),
-            );
-        }
+        let mut saved = saved.unwrap_or_else(|| SavedConfig::initial(&settings, &mut random));
         saved.order_ports(settings.is_encrypted);
         let mut cluster = Cluster {
             settings: Settings::default(),

@@ -109,17 +109,7 @@ impl Cluster {
         }
         let Some(id) = sender else {
             if let Body::Heartbeat { kind, gossip, extensions } = body {
-                // Any node may ping this one, such as a member of its former cluster.
-                let is_invited = kind == Heartbeat::Meet
-                    || self.links.get(&link).is_some_and(|link| !link.is_inbound);
-                let is_cluster = !gossip.is_empty() || !header.slots.is_empty();
-                let can_follow = is_invited && is_cluster && self.is_alone();
-                let has_same_rules = self.admit_rules(now, header, &extensions, can_follow);
-                if !(self.admit_databases(header, can_follow) && has_same_rules) {
-                    return self.refuse_unknown_sender(now, link, header, kind);
-                }
-                self.note_unknown_voter(now, header);
-                self.process_unknown_sender(now, link, header, kind);
+                self.greet(now, link, header, kind, !gossip.is_empty(), &extensions);
             }
             return;
         };
@@ -278,6 +268,29 @@ impl Cluster {
             self.start_handshake(now, address, false);
         }
         self.send_heartbeat(now, link, Heartbeat::Pong);
+    }
+
+    /// Handles the heartbeat of an unknown node, if its keys would be where this node expects them.
+    fn greet(
+        &mut self,
+        now: Millis,
+        link: LinkId,
+        header: &Header,
+        kind: Heartbeat,
+        has_peers: bool,
+        extensions: &[Extension],
+    ) {
+        // Any node may ping this one, such as a member of its former cluster.
+        let is_invited =
+            kind == Heartbeat::Meet || self.links.get(&link).is_some_and(|link| !link.is_inbound);
+        let is_cluster = has_peers || !header.slots.is_empty();
+        let can_follow = is_invited && is_cluster && self.is_alone();
+        let has_same_rules = self.admit_rules(now, header, extensions, can_follow);
+        if !(self.admit_databases(header, can_follow) && has_same_rules) {
+            return self.refuse_unknown_sender(now, link, header, kind);
+        }
+        self.note_unknown_voter(now, header);
+        self.process_unknown_sender(now, link, header, kind);
     }
 
     /// Refuses the handshake of an unknown node, which repeats it until its timeout.

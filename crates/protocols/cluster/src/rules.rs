@@ -13,47 +13,16 @@
 //! it meets.
 
 use crate::action::{Level, LinkId};
+use crate::layout_state::Change;
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Health, Node};
 use crate::wire::{Extension, Header, Heartbeat, MessageFlags};
 use base::{Millis, NodeId};
 use placement::Rules;
-use std::collections::BTreeSet;
 use thiserror::Error;
 
 /// The shortest interval between two warnings about nodes with other rules, which retry their handshake at every tick.
 const WARNING_INTERVAL: Millis = Millis(5_000);
-
-/// The placement rules of this node.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Placement {
-    pub(crate) rules: Rules,
-    pub(crate) change: Option<Change>,
-    /// The rules of the cluster that this node is about to join.
-    offered: Option<String>,
-    next_warning: Millis,
-}
-
-/// A switch that some nodes may not have made yet.
-#[derive(Clone, Debug)]
-pub(crate) struct Change {
-    pub(crate) previous: Rules,
-    since: Millis,
-    /// The nodes that have reported the new rules since then.
-    confirmed: BTreeSet<NodeId>,
-}
-
-impl Change {
-    pub(crate) fn new(previous: Rules, since: Millis) -> Change {
-        Change { previous, since, confirmed: BTreeSet::new() }
-    }
-}
-
-impl Placement {
-    pub(crate) fn new(rules: Rules) -> Placement {
-        Placement { rules, ..Placement::default() }
-    }
-}
 
 /// The reason why an administrator cannot change the rules of a node now.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

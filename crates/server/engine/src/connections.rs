@@ -24,6 +24,7 @@ pub(crate) mod session_cleanup;
 pub mod slow_commands;
 pub mod tracking;
 pub mod transaction;
+mod turns;
 mod uncommitted_users;
 pub mod user_definitions;
 pub mod user_exchange;

@@ -188,6 +188,9 @@ fn restore_into(
     let mut servers =
         Servers::find(ConnectionConfig::new(&destination.login)?, destination.address.clone())?;
     servers.filter = destination.filter.clone();
+    if let Some(Source::Backup(_, Some(part))) = sources.first() {
+        servers.check_rules(&part.rules.current())?;
+    }
     let restore = if destination.is_dry_run { gather::dry_run } else { gather::restore };
     restore(sources, goal, servers, destination.flush)
 }

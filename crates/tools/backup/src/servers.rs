@@ -49,6 +49,8 @@ pub(crate) struct Servers {
     owners: Vec<usize>,
     /// The placement rules of the cluster.
     rules: Rules,
+    /// The address of the node, if `from` is that of its endpoint.
+    endpoint_node: Option<HostPort>,
     db: u32,
     /// The keys to restore.
     pub(crate) filter: KeyFilter,
@@ -94,12 +96,16 @@ impl Servers {
     /// # Errors
     /// Returns an error if a server is unreachable or a slot has no owner.
     pub(crate) fn find(connector: ConnectionConfig, from: HostPort) -> Result<Servers, String> {
+        let mut endpoint_node = None;
         let (addresses, owners) = match connector.query(&from, &["CLUSTER", "NODES"]) {
             Ok(nodes) => slot_owners(&nodes.as_text().unwrap_or_default(), &from)?,
             // The server is not a cluster node, or it is a sentinel.
             Err(_) => match Group::find(&connector, &from, None) {
                 // An endpoint forwards each key to its shard.
-                Err(QueryError::Endpoint(..)) => (vec![from.clone()], Vec::new()),
+                Err(QueryError::Endpoint(_, node)) => {
+                    endpoint_node = Some(node);
+                    (vec![from.clone()], Vec::new())
+                }
                 group => (vec![group?.primary], Vec::new()),
             },
         };
@@ -119,6 +125,7 @@ impl Servers {
             primaries,
             owners,
             rules,
+            endpoint_node,
             db: 0,
             filter,
             sent_definitions,
@@ -187,6 +194,21 @@ impl Servers {
                 }
             })
         })
+    }
+
+    /// Fails if the servers would have to adopt `rules`, but are reached through an endpoint, which cannot change them.
+    pub(crate) fn check_rules(&self, rules: &Rules) -> Result<(), String> {
+        match &self.endpoint_node {
+            Some(node)
+                if !rules.is_empty() && *rules != self.rules && !self.filter.is_selective() =>
+            {
+                Err(format!(
+                    "cannot restore the placement rules of the backup through the endpoint {}; use the port of a node, such as {node}",
+                    self.from
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Gives `rules`, those of the backup, to a cluster that has none. Otherwise it warns if they differ, because the keys of an

@@ -2,7 +2,8 @@
 
 use crate::support::backup::backup;
 use crate::support::cluster::{Node, agree, primaries, start_with};
-use crate::support::endpoint::{check, cluster, connect, fill, open_endpoint, run, words};
+use crate::support::endpoint::{check, cluster, connect, fill, open_endpoint, run, send, words};
+use crate::support::regions::shown;
 use crate::support::server::{Process, Server};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -62,9 +63,29 @@ fn no_node_serves_an_affected_key_during_a_change() {
     nodes[0].ok("set hello 2");
     assert!(nodes[0].ask("cluster set-placement {foo}hello").contains("would move"));
     expect(&format!("cli --cluster check {}", address(&nodes[0])), false, "Only some nodes");
+    expect(&format!("doctor {}", address(&nodes[0])), false, "placement rules has reached only");
     nodes[2].ok("cluster set-placement");
     let mut client = connect(open_endpoint(&nodes[2].server));
     check(&mut client, &[("get hello", "2")]);
+}
+
+#[test]
+fn a_waiting_worker_follows_its_queues_through_a_change() {
+    let (nodes, ports) = cluster(&[]);
+    let mut worker = connect(ports[1]);
+    let mut producer = connect(ports[0]);
+    // The queues are in several slots first, and then in one.
+    for rules in ["{c}q:", ""] {
+        send(&mut worker, "blpop q:1 q:2 q:3 0");
+        nodes[1].wait("info clients", |text| !text.contains("blocked_clients:0\r\n"));
+        expect(
+            &format!("cli --cluster set-placement {} {rules}", address(&nodes[0])),
+            true,
+            "[OK]",
+        );
+        check(&mut producer, &[("rpush q:2 job", "1")]);
+        assert_eq!(shown(&worker.reply()), "q:2 job");
+    }
 }
 
 #[test]
@@ -110,10 +131,13 @@ fn a_backup_restores_all_keys_and_the_rules() {
         (&[RULES[0], "{hello}job:|user:1"], "does not get the placement rules", "Integer(866)"),
     ] {
         let target = primaries(2, options);
+        let endpoint = open_endpoint(&target[0].server);
+        let restore = format!("backup restore {} 127.0.0.1:{endpoint}", store.path().display());
+        expect(&restore, false, "use the port of a node");
         let output = backup(&["restore", &address(&target[0])], store.path());
         assert!(output.contains(message) && output.contains("restored 200 keys"), "{output}");
         assert_eq!(target[1].ask("cluster keyslot job:1"), slot);
-        assert_eq!(words(&run(&mut connect(open_endpoint(&target[0].server)), "keys *")), keys);
+        assert_eq!(words(&run(&mut connect(endpoint), "keys *")), keys);
     }
 }
 

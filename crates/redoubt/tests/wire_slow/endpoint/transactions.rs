@@ -119,3 +119,14 @@ fn a_script_without_declared_keys_runs_on_the_shard_of_its_first_key() {
         }
     }
 }
+
+/// During a switchover, the endpoint's routing table can still name the former primary.
+#[test]
+fn a_replica_sends_a_forwarded_script_without_keys_back() {
+    let (nodes, _) = cluster(&[]);
+    for (node, expected) in [(&nodes[0], "1"), (&nodes[3], "TRYAGAIN...")] {
+        let mut link = node.server.connect();
+        assert!(!link.call(&["client", "forwarder", "endpoint"]).is_error());
+        check(&mut link, &[("eval return(1) 0", expected)]);
+    }
+}

@@ -1,6 +1,6 @@
 //! Tracks the commands that have been running for long, on any thread.
 
-use crate::exclusive::ExclusiveWait;
+use crate::exclusive::wait::ExclusiveWait;
 use base::Millis;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 

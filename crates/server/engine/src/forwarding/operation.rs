@@ -8,6 +8,7 @@ use crate::node::Node;
 use crate::telemetry::stats::LoopStats;
 use acl::Context;
 use base::Millis;
+use keyspace::Slot;
 use spec::Flag;
 use std::cell::OnceCell;
 use std::fmt;
@@ -69,6 +70,8 @@ pub enum Step {
     Poll(Option<Millis>),
     /// This node handles the request itself.
     RunLocally,
+    /// The request has had no effect, and is handled again from the start.
+    Restart,
     /// The connection is closed without a reply, as if it were one to the primary. The client library reconnects.
     Disconnect,
 }
@@ -92,6 +95,8 @@ pub struct Forward {
     pub waiting: Arc<Waiter>,
     pub(crate) operation: Box<dyn Operation>,
     pub(crate) fallback: Fallback,
+    /// The version of the placement rules by which the operation has divided the keys.
+    pub(crate) rules_version: u32,
 }
 
 impl fmt::Debug for Forward {
@@ -130,7 +135,11 @@ impl Forward {
     ) -> Step {
         let is_unsupported = replies.iter().any(Reply::is_unsupported);
         let has_failed = replies.iter().any(Reply::is_link_failure);
-        let is_read = node.table().at(self.waiting.command).flags.has(Flag::ReadOnly);
+        let flags = node.table().at(self.waiting.command).flags;
+        let is_read = flags.has(Flag::ReadOnly);
+        let is_outdated = flags.has(Flag::Blocking) && self.rules_version != Slot::rules_version();
+        let is_cross_slot =
+            |reply: &Reply| reply.error_text().is_some_and(|text| text.starts_with(b"CROSSSLOT"));
         match &self.fallback {
             Fallback::Error(text) if is_unsupported => Step::Done(Reply::error(text)),
             Fallback::RunLocally if is_unsupported => Step::RunLocally,
@@ -143,6 +152,10 @@ impl Forward {
             {
                 // A passive region has no primary to wait for.
                 Step::Retry(error) if node.role().is_passive() && !is_read => Step::Done(error),
+                Step::Poll(_) if is_outdated || node.role().is_passive() && !is_read => {
+                    Step::Restart
+                }
+                Step::Done(reply) if is_outdated && is_cross_slot(&reply) => Step::Restart,
                 Step::Done(reply) if reply.has_unknown_outcome() => Step::Disconnect,
                 step => step,
             },

@@ -5,6 +5,7 @@
 use super::{Admission, Verdict};
 use crate::connections::client::ClientFlag;
 use crate::error::CommandError;
+use cluster::Redirect;
 use spec::{CommandSpec, EndpointRoute, Flag, Group};
 
 /// Returns where a command runs for a client of the endpoint.
@@ -37,7 +38,16 @@ pub(crate) fn check(case: &Admission<'_>) -> Option<Verdict> {
             "ERR '{name}' applies to a single node, and is not available on the endpoint. Connect to the port of that node"
         )
     };
+    let is_misplaced_script = || {
+        command.flags.has(Flag::RunsScript)
+            && info.has(ClientFlag::AllShards)
+            && node.role().is_local_replica()
+    };
     match route(case) {
+        // A script without keys has no slot to be redirected for, so the endpoint has to look for a primary again.
+        EndpointRoute::AnyPrimary if is_link && !is_nested && is_misplaced_script() => {
+            Some(Verdict::Refuse(CommandError::Redirect(Redirect::TryAgain)))
+        }
         _ if is_link && !is_nested => None,
         EndpointRoute::Refused if command.command.spec.group == Group::Cluster => {
             refuse("ERR This instance has cluster support disabled".to_owned())

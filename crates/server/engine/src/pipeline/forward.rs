@@ -281,7 +281,7 @@ fn block(
     session.info.set_last_command(command.index);
     let waiting = session.wait(command.index, request, Wait::for_itself());
     session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
-    Forward { waiting, operation, fallback }
+    Forward { waiting, operation, fallback, rules_version: Slot::rules_version() }
 }
 
 fn primary_fallback(node: &Node, session: &Session) -> Fallback {

@@ -315,17 +315,7 @@ impl Call<'_, '_> {
         if has_changed_library {
             program.record_state();
         }
-        // Checking after the run also covers a change that the script thread has made since this one started.
-        if !on_script_thread && program.has_state() {
-            return Err(Halt::Restart(true));
-        }
-        if let Some(end @ (AbortReason::Blocked | AbortReason::Irreversible)) = host.end {
-            return Err(Halt::Restart(end == AbortReason::Irreversible));
-        }
-        host.note_refused();
-        if let Some(error) = host.not_local.take() {
-            return Err(Halt::NotLocal(error));
-        }
+        host.check_completed()?;
         host.call.retain_script_reply();
         let is_repeatable = !host.has_effects && !has_changed_library && host.end.is_none();
         if host.end == Some(AbortReason::Killed) {
@@ -461,5 +451,20 @@ fn busy_after_us(node: &Node) -> u64 {
         // A script that works on copies blocks no other client.
         _ if node.is_staging() => u64::MAX,
         timeout_ms => timeout_ms.saturating_mul(1000),
+    }
+}
+
+impl Caller<'_, '_> {
+    /// Fails if the run that has just ended must be rolled back.
+    fn check_completed(&mut self) -> Result<(), Halt> {
+        // Checking after the run also covers a change that the script thread has made since this one started.
+        if self.call.program.is_none() && self.invocation.0.has_state() {
+            return Err(Halt::Restart(true));
+        }
+        if let Some(end @ (AbortReason::Blocked | AbortReason::Irreversible)) = self.end {
+            return Err(Halt::Restart(end == AbortReason::Irreversible));
+        }
+        self.note_refused();
+        self.not_local.take().map_or(Ok(()), |error| Err(Halt::NotLocal(error)))
     }
 }

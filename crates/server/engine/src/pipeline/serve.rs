@@ -77,7 +77,7 @@ impl<'n> Worker<'n> {
         }
     }
 
-    /// Serves the waiters of keys that expired or were evicted. Must be called without locks.
+    /// Serves the waiters of keys that no client has changed, such as expired ones. Must be called without locks.
     #[inline]
     pub(crate) fn serve_removal_waiters(&mut self) {
         while self.effects.has_ready()
@@ -85,6 +85,8 @@ impl<'n> Worker<'n> {
         {
             let waiting = self.node.connections().waiters().of_key(&key);
             self.deferred.extend(waiting.into_iter().map(|waiting| (key.clone(), waiting)));
+            // Another region may have filled the queue.
+            self.node.wake_poller(&key);
         }
         if !self.deferred.is_empty() {
             self.serve_deferred();

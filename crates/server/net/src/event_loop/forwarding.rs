@@ -246,6 +246,7 @@ impl LoopState<'_> {
                 connection.session.runs_locally = true;
                 Answer::Moved
             }
+            Step::Restart => Answer::Moved,
             _ => {
                 connection.closing = true;
                 Answer::Served(Vec::new())

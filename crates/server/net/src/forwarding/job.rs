@@ -29,7 +29,7 @@ pub(crate) enum Progress {
     Idle,
     /// The connection is closed after its output.
     Close,
-    /// The job has ended with [`Step::Done`], [`Step::RunLocally`] or [`Step::Disconnect`].
+    /// The job has ended with [`Step::Done`], [`Step::RunLocally`], [`Step::Restart`] or [`Step::Disconnect`].
     Finished(Box<Forward>, Step),
 }
 
@@ -113,16 +113,7 @@ impl Forwarder {
             Phase::Polling(mut forward, at)
                 if self.now >= at || attempts.has_gap || !client.state.turns.is_empty() =>
             {
-                let is_due =
-                    attempts.renewed_at.is_none_or(|at| self.now.since(at) >= RENEWAL_INTERVAL);
-                if std::mem::take(&mut attempts.has_gap) || is_due {
-                    attempts.renewed_at = Some(self.now);
-                    forward.resume(None);
-                } else {
-                    let slots: Vec<u16> =
-                        client.state.turns.iter().map(|(_, key)| Slot::of(key).0).collect();
-                    forward.resume(Some(&slots));
-                }
+                self.end_poll(client.state, attempts, &mut forward);
                 Turn::Next(Phase::Due(forward, self.now))
             }
             Phase::Polling(_, at) | Phase::Due(_, at) if self.now < at => {
@@ -173,6 +164,18 @@ impl Forwarder {
                 Turn::Wait(Phase::Closing(forward))
             }
             Phase::Closing(forward) => Turn::End(Progress::Finished(forward, Step::Disconnect)),
+        }
+    }
+
+    /// Tells a polling job which slots to try: those with a turn, or all of them if it may have missed a change.
+    fn end_poll(&self, state: &ClientState, attempts: &mut Attempts, forward: &mut Forward) {
+        let is_due = attempts.renewed_at.is_none_or(|at| self.now.since(at) >= RENEWAL_INTERVAL);
+        if std::mem::take(&mut attempts.has_gap) || is_due {
+            attempts.renewed_at = Some(self.now);
+            forward.resume(None);
+        } else {
+            let slots: Vec<u16> = state.turns.iter().map(|(_, key)| Slot::of(key).0).collect();
+            forward.resume(Some(&slots));
         }
     }
 
@@ -246,7 +249,7 @@ impl Forwarder {
                 Phase::Polling(forward, deadline.map_or(latest, |at| at.min(latest)))
             }
             Step::Disconnect => Phase::Closing(forward),
-            Step::Done(_) | Step::RunLocally => {
+            Step::Done(_) | Step::RunLocally | Step::Restart => {
                 return Turn::End(Progress::Finished(forward, step));
             }
         })

@@ -18,8 +18,6 @@ use super::voters::Voters;
 use super::{lossless, welcome};
 use base::Millis;
 use client::member::{self, Member};
-use client::rules::NodeRules;
-use placement::Rules;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -69,12 +67,6 @@ pub(super) fn is_ok(node: &Node) -> bool {
     text.is_some_and(|text| client::info::field(&text, "cluster_state") == Some("ok"))
 }
 
-/// Returns the placement rules of `node`, or `None` if it does not reply.
-fn rules(node: &Node) -> Option<Rules> {
-    let reply = query(&mut None, node.server_endpoint(), &["INFO", "cluster"])?;
-    NodeRules::parse(&reply.as_text()?).ok().map(|rules| rules.current)
-}
-
 /// Waits until the nodes report their slots, and assigns the slots if no node has any.
 fn join(
     options: &Options,
@@ -95,14 +87,8 @@ fn join(
             if let Some(view) = slots.iter().find(|view| view.has_slots()) {
                 let is_resized =
                     options.shards.is_some_and(|shards| view.shards() != usize::from(shards));
-                if is_resized {
-                    return Err(plan::fixed_in_cluster("--shards", options));
-                }
-                let current = group.nodes.iter().find_map(rules);
-                let differs =
-                    options.placement.as_ref().zip(current).is_some_and(|(new, old)| *new != old);
-                return if differs {
-                    Err(plan::fixed_in_cluster("--placement", options))
+                return if is_resized {
+                    Err(plan::fixed_in_cluster("--shards", options))
                 } else {
                     Ok(())
                 };
@@ -131,8 +117,6 @@ fn assign_slots(options: &Options, group: &Group) -> Result<(), String> {
     let mut command = Command::new(program);
     command.arg("cli").args(welcome::cli_options(group).concat());
     command.args(["--cluster", "create", "--cluster-yes", "--cluster-replicas", &replicas]);
-    command
-        .args(options.placement.iter().flat_map(|rules| ["--cluster-placement", rules.as_str()]));
     command.args(group.nodes.iter().map(|node| node.server.to_string()));
     // The CLI would send an empty password if the variable were set to one.
     command.env_remove("REDISCLI_AUTH").stdin(Stdio::null());

@@ -10,6 +10,7 @@ use super::plan::{AddressChanges, Plan, announced_address};
 use super::shared::SharedConfig;
 use base::HostPort;
 use conf::{LoadError, LoadRequest, Loaded, Origin, RewriteContext, SentinelState, Settings};
+use placement::Rules;
 use sentinel::{Config, GroupConfig, Line};
 use server::sentinel::{configured, remember, remembered};
 use std::fs::{self, Permissions};
@@ -91,6 +92,13 @@ impl NodeFiles {
     /// Returns the number of databases with which a cluster node was created.
     pub(super) fn initial_databases(&self) -> u16 {
         u16::try_from(self.settings().cluster_initial_databases.get()).unwrap_or(u16::MAX)
+    }
+
+    /// Returns the placement rules with which a cluster node was created.
+    pub(super) fn initial_rules(&self) -> Rules {
+        // The setting has been validated.
+        Rules::from_arguments(&self.settings().cluster_initial_placement_rules.get())
+            .unwrap_or_default()
     }
 
     /// Returns the port of the endpoint, or 0.
@@ -413,14 +421,14 @@ fn add_cluster_directives(
     }
     add(&["cluster-enabled", "yes"]);
     add(&["cluster-config-file", "nodes.conf"]);
-    if plan.databases > 1
+    if plan.layout.databases > 1
         && !is_shared("cluster-databases")
         && !is_shared("cluster-initial-databases")
     {
-        add(&["cluster-initial-databases", &plan.databases.to_string()]);
+        add(&["cluster-initial-databases", &plan.layout.databases.to_string()]);
     }
-    if !plan.placement.is_empty() {
-        let rules = plan.placement.as_str().split(' ');
+    if !plan.layout.rules.is_empty() {
+        let rules = plan.layout.rules.as_str().split(' ');
         add(&["cluster-initial-placement-rules"].into_iter().chain(rules).collect::<Vec<_>>());
     }
     if plan.down_after.is_some() || !is_shared("cluster-node-timeout") {

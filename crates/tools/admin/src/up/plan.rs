@@ -42,9 +42,7 @@ pub(super) struct Plan {
     pub(super) ports: Vec<(u16, u16)>,
     /// The endpoint port of the first node of a cluster, if it changes; 0 disables the endpoint.
     pub(super) endpoint_port: Option<u16>,
-    /// The placement rules and the number of databases with which new nodes of a cluster start.
-    pub(super) placement: Rules,
-    pub(super) databases: u16,
+    pub(super) layout: KeyLayout,
     /// The passwords of the servers and of the sentinels; empty if not set.
     pub(super) passwords: (String, String),
     /// The ACL user that the nodes log in as; empty for the default user.
@@ -111,11 +109,7 @@ impl Plan {
             bind,
             adds_nodes: old.count > 0 && ports.len() > usize::from(old.count),
             endpoint_port: options.endpoint_port,
-            placement: options.placement.clone().unwrap_or_default(),
-            databases: options
-                .databases
-                .or_else(|| first.map(NodeFiles::initial_databases))
-                .unwrap_or(DATABASES),
+            layout: KeyLayout::new(options, first)?,
             ports,
             is_encrypted: options.tls || first.is_some_and(NodeFiles::is_encrypted),
             changes_passwords: password.is_some() || options.user.is_some(),
@@ -127,9 +121,6 @@ impl Plan {
             down_after: options.down_after,
             failover_timeout: options.failover_timeout,
         };
-        if first.is_some_and(|first| first.initial_databases() != plan.databases) {
-            return Err(fixed_in_cluster("--databases", options));
-        }
         if !plan.user.is_empty() && plan.passwords.0.is_empty() {
             return Err(format!("the user {} requires a --password", plan.user));
         }
@@ -158,6 +149,37 @@ impl Plan {
     /// Returns the number of sentinels that must agree on a failover.
     pub(super) fn quorum(&self) -> u32 {
         u32::try_from(self.ports.len() / 2 + 1).unwrap_or(u32::MAX)
+    }
+}
+
+/// The placement rules and the number of databases with which new nodes of a cluster start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct KeyLayout {
+    pub(super) rules: Rules,
+    pub(super) databases: u16,
+}
+
+impl KeyLayout {
+    /// Returns the layout that `first`, an existing node, was created with, or else the one from the options.
+    fn new(options: &Options, first: Option<&NodeFiles>) -> Result<KeyLayout, String> {
+        let Some(first) = first else {
+            let rules = options.placement.clone().unwrap_or_default();
+            return Ok(KeyLayout { rules, databases: options.databases.unwrap_or(DATABASES) });
+        };
+        let layout =
+            KeyLayout { rules: first.initial_rules(), databases: first.initial_databases() };
+        if options.databases.is_some_and(|count| count != layout.databases) {
+            return Err(fixed_in_cluster("--databases", options));
+        }
+        if options.placement.as_ref().is_some_and(|rules| *rules != layout.rules) {
+            return Err(format!(
+                "the cluster in {} was created with other placement rules ({}): omit --placement, and change them with \
+                 redoubt cli --cluster set-placement",
+                options.dir.display(),
+                layout.rules.quoted()
+            ));
+        }
+        Ok(layout)
     }
 }
 

@@ -12,7 +12,6 @@ use crate::region::{Endpoint, Region, replicate};
 use base::HostPort;
 use base::thread::{OnPanic, require, spawn};
 use client::{ConnectionConfig, Login};
-use placement::Rules;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -67,8 +66,7 @@ pub(super) fn run(options: &Options, count: u16) -> Result<(), String> {
     if let Some(first) = first_node(&options.dir.join(name(0))).ok().filter(|_| options.cluster) {
         // A region that is added later must match the others.
         options.databases.get_or_insert(first.initial_databases());
-        let rules = Rules::from_arguments(&first.settings().cluster_initial_placement_rules.get());
-        options.placement = options.placement.or(rules.ok().filter(|rules| !rules.is_empty()));
+        options.placement.get_or_insert_with(|| first.initial_rules());
     }
     let options = &options;
     let (stop, (sender, lines)) = (super::supervise::stop_signal()?, channel());

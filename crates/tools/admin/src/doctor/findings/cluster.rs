@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// With fewer primaries, the failure of one leaves no majority.
 const PRIMARIES_MIN: usize = 3;
 
-/// Reports uncovered slots, nodes that return CLUSTERDOWN for another reason, and open slots.
+/// Reports uncovered slots, nodes that return CLUSTERDOWN for another reason, differing placement rules, and open slots.
 pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
     let nodes: Vec<&Server> =
         topology.servers.iter().filter(|server| server.is_cluster_node()).collect();
@@ -39,6 +39,7 @@ pub(super) fn slots(topology: &Topology, findings: &mut Vec<Finding>) {
             ],
         });
     }
+    findings.extend(unfinished_rules(&nodes));
     let open: Slots = topology
         .members()
         .flat_map(|member| member.migrating.iter().chain(&member.importing))
@@ -76,6 +77,22 @@ fn cluster_down(nodes: &[&Server]) -> Option<Finding> {
             Step::manual("restart the failed nodes, and check that the nodes can reach each other's cluster bus port"),
             Step::manual("if the nodes are starting, run doctor again; otherwise check their logs"),
         ],
+    })
+}
+
+/// Describes a change of the placement rules that only some of the `nodes` have made.
+fn unfinished_rules(nodes: &[&Server]) -> Option<Finding> {
+    const RULES: &str = "cluster_placement_rules";
+    let first = nodes.first()?;
+    let other = nodes.iter().find(|node| node.text(RULES) != first.text(RULES))?;
+    Some(Finding {
+        name: "placement-rules-differ",
+        cause: "a change of the placement rules has reached only some nodes, so the keys that it affects are not served".to_owned(),
+        evidence: [first, other].map(|node| format!("{} has '{}'", node.at(), node.text(RULES))).into(),
+        fix: vec![Step::manage(
+            "if no change is running, set the new or the previous rules on all nodes",
+            format!("set-placement {} RULE...", first.at()),
+        )],
     })
 }
 
