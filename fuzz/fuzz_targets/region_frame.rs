@@ -2,12 +2,12 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use region::codec::Codec;
-use region::element::Element;
-use region::entry::entries;
-use region::journal::Update;
-use region::message::{Frame, Offer, Plan};
-use region::operation::Operation;
+use activeactive::codec::Codec;
+use activeactive::element::Element;
+use activeactive::entry::entries;
+use activeactive::journal::Update;
+use activeactive::message::{Frame, Offer, Plan};
+use activeactive::operation::Operation;
 
 fuzz_target!(|input: &[u8]| {
     if let Ok(frame) = Frame::decode(input) {

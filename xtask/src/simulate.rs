@@ -16,7 +16,7 @@ const BUILD_CHECKED: [&str; 7] =
 const DEPLOYMENTS: &str = "deployments --program ./redoubt --redis ../redis8/bin/redis-server";
 /// The same for the other topologies with a passive region, whose mutations are among those of [`DEPLOYMENTS`].
 const PASSIVE_REGIONS: [&str; 2] = [
-    "deployments --program ./redoubt --topology cluster-regions",
+    "deployments --program ./redoubt --topology passive-cluster",
     "deployments --program ./redoubt --topology lossless-source",
 ];
 
@@ -70,7 +70,7 @@ pub fn task(arguments: Arguments) -> Outcome {
     } = arguments;
     run::loudly("cargo", if checked { &BUILD_CHECKED[..] } else { &build::RELEASE })?;
     let binaries = workspace::target().join(if checked { "checked" } else { "release" });
-    let mut subjects = vec![("clusters", clusters), ("regions", regions)];
+    let mut subjects = vec![("clusters", clusters), ("active-active", regions)];
     let mut runs = Vec::new();
     // The virtual kernel implements only this architecture.
     if cfg!(target_arch = "x86_64") && deployments > 0 {
@@ -79,7 +79,7 @@ pub fn task(arguments: Arguments) -> Outcome {
         runs.push(format!("{DEPLOYMENTS} --seed {seed} --twice"));
     }
     if cfg!(target_arch = "x86_64") {
-        let subject = "deployments --program ./redoubt --topology active-regions";
+        let subject = "deployments --program ./redoubt --topology active-active";
         subjects.insert(0, (subject, active_regions));
         subjects.extend(PASSIVE_REGIONS.map(|subject| (subject, passive_regions)));
     }

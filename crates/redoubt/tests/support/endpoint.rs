@@ -1,7 +1,7 @@
 //! Helpers for the tests of the endpoint of a cluster.
 
+use crate::support::active_active::shown;
 use crate::support::cluster::{Node, sharded};
-use crate::support::regions::shown;
 use crate::support::server::{Client, Server, request};
 use std::collections::BTreeSet;
 use std::net::TcpStream;

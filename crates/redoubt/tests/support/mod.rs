@@ -1,6 +1,7 @@
 //! The helpers that the wire tests share.
 #![allow(dead_code, reason = "each test binary uses only some of the helpers")]
 
+pub mod active_active;
 pub mod backup;
 pub mod budget;
 pub mod cluster;
@@ -14,7 +15,6 @@ pub mod forwards;
 pub mod groups;
 pub mod lossless;
 pub mod metrics;
-pub mod regions;
 pub mod replicated_users;
 pub mod search;
 pub mod server;

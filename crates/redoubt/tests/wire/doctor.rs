@@ -1,7 +1,7 @@
 //! The basic cases of `redoubt doctor`.
 
+use crate::support::active_active;
 use crate::support::doctor::{doctor, start};
-use crate::support::regions;
 use crate::support::server::ask;
 
 #[test]
@@ -11,7 +11,7 @@ fn a_group_is_discovered_from_any_server_and_a_misconfiguration_is_reported() {
     let replica = start(&["--replicaof", "127.0.0.1", &port]);
     primary.wait_for_info("connected_slaves", 1);
     let [first, second] = [&primary, &replica].map(|server| format!("127.0.0.1:{}", server.port));
-    regions::wait_for(&replica, "info replication", "master_link_status:up");
+    active_active::wait_for(&replica, "info replication", "master_link_status:up");
     let header = format!(
         "primary {first}, replica {second}\nchecked the status of 2 servers\nchecked {second} against {first}\n"
     );

@@ -7,6 +7,7 @@
 /// The I/O backend of the servers under test.
 const IO_BACKEND: &str = "epoll";
 
+mod active_active;
 mod backup;
 mod check_config;
 mod closing;
@@ -32,7 +33,6 @@ mod migrate;
 mod opaque;
 mod programs;
 mod pubsub;
-mod regions;
 mod replicated_users;
 mod requests;
 mod scripts;

@@ -4,8 +4,8 @@
 mod faults;
 mod modes;
 
+use crate::support::active_active;
 use crate::support::doctor::{doctor, start};
-use crate::support::regions;
 use crate::support::server::Server;
 use serde_json::Value;
 use std::fs;
@@ -25,7 +25,7 @@ fn run(server: &Server, lines: &str) -> String {
     let (mut client, mut last) = (server.connect(), String::new());
     for line in lines.split("; ") {
         let reply = client.call(&line.split(' ').collect::<Vec<_>>());
-        last = regions::shown(&reply);
+        last = active_active::shown(&reply);
         assert!(!reply.is_error(), "{line}: {last}");
     }
     last

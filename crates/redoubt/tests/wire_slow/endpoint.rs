@@ -6,11 +6,11 @@ mod one_server;
 mod placement;
 mod transactions;
 
+use crate::support::active_active::shown;
 use crate::support::endpoint::{
     TAGS, check, check_watch, cluster, connect, fill, open_endpoint, run, send, words,
 };
 use crate::support::forward_rights::forwarding_replica_of;
-use crate::support::regions::shown;
 use crate::support::server::{Server, request};
 
 #[test]

@@ -1,9 +1,9 @@
 //! Lossless clusters: failover and slot migration between shards.
 
+use crate::support::active_active::shown;
 use crate::support::cluster::{Node, sharded, start_with};
 use crate::support::endpoint::open_endpoint;
 use crate::support::lossless::{TIMEOUTS, elected, limit_files, wait_for};
-use crate::support::regions::shown;
 use crate::support::server::{Client, request, wait_until};
 use harness::topology::Topology;
 

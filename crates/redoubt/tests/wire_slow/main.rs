@@ -4,6 +4,7 @@
 /// The I/O backend of the servers under test.
 const IO_BACKEND: &str = "epoll";
 
+mod active_active;
 mod backup;
 mod budget;
 mod cluster;
@@ -40,7 +41,6 @@ mod plan;
 mod process;
 mod process_limit;
 mod recovery;
-mod regions;
 mod reloads;
 mod replicated_users;
 mod search;

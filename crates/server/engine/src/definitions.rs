@@ -9,9 +9,9 @@ mod primary;
 pub mod records;
 pub mod source;
 
+use activeactive::codec::{Codec, Malformed};
 use base::lock::{Mutex, Rank};
 use records::{DefinitionState, Records};
-use region::codec::{Codec, Malformed};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 

@@ -1,14 +1,12 @@
-//! The node's [journal](region::Journal) of active-active replication, and its place in snapshots and in the replication stream.
+//! The node's [journal](activeactive::Journal) of active-active replication, and its place in snapshots and in the replication stream.
 //!
 //! Every node has one, because any replica can be promoted in a region. It stays empty unless the data comes from a region.
 
-pub mod transaction;
-
 use crate::node::Node;
+use activeactive::SlotMap;
+use activeactive::codec::Codec;
+use activeactive::journal::{Transaction, Update};
 use oplog::{Batch, Framing};
-use region::SlotMap;
-use region::codec::Codec;
-use region::journal::{Transaction, Update};
 
 /// The name of the RDB field.
 pub(crate) const FIELD: &[u8] = b"redoubt-region";

@@ -5,6 +5,7 @@
 //! per-connection state is in its [`Session`]. The engine uses no sockets: event loops (crate `net`) deliver requests
 //! and replies, and the engine calls the surrounding server through [`services`].
 
+pub mod active_active;
 pub mod args;
 pub mod budget;
 pub mod changes;
@@ -35,7 +36,6 @@ pub mod overrides;
 pub mod persistence;
 pub mod pipeline;
 pub mod process;
-pub mod region;
 pub mod role;
 pub mod scripts;
 pub mod services;

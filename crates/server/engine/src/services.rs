@@ -3,13 +3,13 @@
 
 mod cluster;
 mod lossless;
+mod peering;
 mod process;
-mod region;
 mod replication;
 mod standby;
 
 pub use self::cluster::{ClusterService, OwnerError};
-pub use self::region::{PeerStatus, RegionRequest, RegionService, RegionStatus};
+pub use self::peering::{PeerStatus, PeeringRequest, PeeringService, PeeringStatus};
 pub use self::standby::StandbyService;
 pub use lossless::{LosslessRequest, LosslessService};
 pub use process::{
@@ -30,7 +30,7 @@ pub struct Services {
     cluster: OnceLock<Arc<dyn ClusterService>>,
     process: OnceLock<Box<dyn ProcessService>>,
     standby: OnceLock<Box<dyn StandbyService>>,
-    region: OnceLock<Arc<dyn RegionService>>,
+    peering: OnceLock<Arc<dyn PeeringService>>,
     change_listener: OnceLock<Arc<dyn ChangeListener>>,
     lossless: OnceLock<Box<dyn LosslessService>>,
 }
@@ -79,13 +79,13 @@ impl Services {
     }
 
     /// Returns the driver of active-active replication, if that is enabled.
-    pub fn region(&self) -> Option<&dyn RegionService> {
-        self.region.get().map(Arc::as_ref)
+    pub fn peering(&self) -> Option<&dyn PeeringService> {
+        self.peering.get().map(Arc::as_ref)
     }
 
     /// Sets the driver of active-active replication.
-    pub fn set_region(&self, service: Arc<dyn RegionService>) {
-        let _first_wins = self.region.set(service);
+    pub fn set_peering(&self, service: Arc<dyn PeeringService>) {
+        let _first_wins = self.peering.set(service);
     }
 
     /// Returns the driver of lossless mode, once the data is loaded.

@@ -1,12 +1,12 @@
-//! Publishes to the event loops whether this primary has [caught up](region::catch_up) with the other regions.
+//! Publishes to the event loops whether this primary has [caught up](activeactive::catch_up) with the other regions.
 
+use activeactive::Site;
+use activeactive::catch_up::{CatchUp, Delivery};
+use activeactive::site::Now;
 use base::clock;
 use base::lock::{Mutex, Rank};
 use engine::Node;
 use engine::changes::ClientAccess::{self, Delayed, NoSlots, Open, Refused};
-use region::Site;
-use region::catch_up::{CatchUp, Delivery};
-use region::site::Now;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The time for which commands wait instead of failing. Most starts and failovers need less.

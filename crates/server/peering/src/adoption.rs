@@ -1,14 +1,14 @@
 //! Starts the journal of a primary whose data has none: that of a plain server, or of a region in format version 3.
 
 use crate::store::list;
+use activeactive::journal::Update;
+use activeactive::upgrade::Upgrade;
+use activeactive::{Key, Marks, SlotMap, Tag};
 use base::{clock, random};
 use engine::Node;
+use engine::active_active::{LockedKeys, StoredKey};
 use engine::effects::Effects;
-use engine::region::{LockedKeys, StoredKey};
 use keyspace::{DbId, Keyspace, SHARD_COUNT};
-use region::journal::Update;
-use region::upgrade::Upgrade;
-use region::{Key, Marks, SlotMap, Tag};
 use values::ListRef;
 
 /// The key whose only record holds the marks of format version 3.

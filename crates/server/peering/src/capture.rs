@@ -11,15 +11,15 @@ mod recorder;
 pub(crate) use edits::parse as parse_commands;
 pub(crate) use recorder::record_removal;
 
+use activeactive::Key;
 use edits::LoggedCommands;
 use engine::Node;
+use engine::active_active::{LockedKeys, StoredKey};
 use engine::changes::{
     Change, LockedData, Recording, Target, WriteAccess, WriteCommand, WriteResult,
 };
-use engine::region::{LockedKeys, StoredKey};
 use key_changes::KeyChanges;
 use keyspace::DbId;
-use region::Key;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;

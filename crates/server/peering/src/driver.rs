@@ -11,19 +11,19 @@ use crate::event::{Event, LinkEvent};
 use crate::greeting::Identity;
 use crate::service::{Service, region_name};
 use crate::store::KeyspaceStore;
+use activeactive::backlog::Space;
+use activeactive::journal::Update;
+use activeactive::site::Now;
+use activeactive::{Marks, Site, SlotMap, Store, Unavailable};
 use base::{Millis, clock};
 use cluster::{Owner, Routes};
 use conf::RegionPeer;
 use engine::Node;
 use engine::changes::ClientAccess;
 use engine::pipeline::Worker;
-use engine::services::RegionStatus;
+use engine::services::PeeringStatus;
 use membership::Membership;
 use peers::{Peers, Sending};
-use region::backlog::Space;
-use region::journal::Update;
-use region::site::Now;
-use region::{Marks, Site, SlotMap, Store, Unavailable};
 use requests::Deferred;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ struct Driver<'n> {
     unswept: Vec<u16>,
     /// The backlog has dropped unconfirmed writes since it was last empty.
     has_overflowed: bool,
-    counters: RegionStatus,
+    counters: PeeringStatus,
 }
 
 fn now() -> Now {
@@ -146,7 +146,7 @@ impl<'n> Driver<'n> {
             last_written: 0,
             unswept: Vec::new(),
             has_overflowed: false,
-            counters: RegionStatus::default(),
+            counters: PeeringStatus::default(),
         }
     }
 
@@ -354,7 +354,7 @@ impl<'n> Driver<'n> {
         let (journal, conflicts) = (self.node.journal(), self.store.conflicts);
         let Space { memory: backlog_memory_bytes, disk: backlog_disk_bytes } = journal.space();
         let records = journal.unconfirmed_records();
-        *self.service.status.lock() = RegionStatus {
+        *self.service.status.lock() = PeeringStatus {
             records,
             backlog_memory_bytes,
             backlog_disk_bytes,

@@ -1,7 +1,7 @@
 //! The messages that other threads send to the `region` thread.
 
 use engine::connections::blocking::Waiter;
-use engine::services::RegionRequest;
+use engine::services::PeeringRequest;
 use std::sync::Arc;
 
 /// A message to the thread.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub(crate) enum Event {
     /// The journal has writes, or the term has changed.
     Written,
-    Request(RegionRequest, Arc<Waiter>),
+    Request(PeeringRequest, Arc<Waiter>),
     Link(u64, LinkEvent),
 }
 

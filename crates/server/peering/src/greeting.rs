@@ -1,10 +1,10 @@
 //! The request and the reply of `REGION SYNC`, and the checks that detect a misconfiguration.
 
+use activeactive::codec::{Codec, Malformed};
+use activeactive::codec_of_fields;
+use activeactive::message::{Offer, Plan};
 use conf::RegionPeer;
 use keyspace::Slot;
-use region::codec::{Codec, Malformed};
-use region::codec_of_fields;
-use region::message::{Offer, Plan};
 use std::collections::VecDeque;
 
 /// The maximum difference between the clocks of two regions.

@@ -1,7 +1,7 @@
 //! Active-active replication in the server: records local writes, and exchanges them with the other regions.
 //!
 //! Event loops [record](capture) each write next to its key and in the journal. The `region` thread [drives](driver) the
-//! state machine of the crate `region`: it sends the backlog, applies incoming frames and deletes records. One `region-link` thread
+//! state machine of the crate `activeactive`: it sends the backlog, applies incoming frames and deletes records. One `region-link` thread
 //! per remote address [moves the bytes](link). Incoming frames arrive as `REGION` commands on the client port, so they
 //! use its TLS and ACLs.
 
@@ -37,7 +37,7 @@ impl Peering {
         let (sender, events) = mpsc::channel();
         let service = Arc::new(service::Service::new(node, sender));
         let handle = Arc::new(service::Handle(Arc::clone(&service)));
-        node.services().set_region(handle.clone());
+        node.services().set_peering(handle.clone());
         node.services().set_change_listener(handle);
         node.apply_settings();
         Peering { service, events }

@@ -1,9 +1,9 @@
 //! The messages that regions exchange in the order of their writes, but at most once.
 
+use activeactive::codec::{Codec, Malformed, put_bytes, take_bytes};
 use engine::definitions::Offer;
 use engine::effects::Message;
 use engine::pipeline::ListenerKeys;
-use region::codec::{Codec, Malformed, put_bytes, take_bytes};
 
 const PUBLISH: u8 = 0;
 const SHARD_PUBLISH: u8 = 1;

@@ -9,14 +9,14 @@
 //! ```
 
 use crate::messages::READ;
+use activeactive::codec::{Codec, Malformed};
+use activeactive::journal::Transaction;
+use activeactive::site::Now;
 use base::lock::{Mutex, Rank};
 use engine::Node;
 use engine::changes::Read;
 use engine::keys::KeyLocation;
 use engine::pipeline::Worker;
-use region::codec::{Codec, Malformed};
-use region::journal::Transaction;
-use region::site::Now;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// The filter has 16,384 cells.
@@ -113,7 +113,7 @@ mod tests {
             let (key, location) = (key.as_bytes(), KeyLocation::of(key.as_bytes()));
             sample.add(Read { db: DbId::ZERO, key, location, frequency: 0 });
         }
-        region::entry::entries(&sample.take(second).entries).count()
+        activeactive::entry::entries(&sample.take(second).entries).count()
     }
 
     #[test]

@@ -5,18 +5,18 @@ use crate::capture::{CommandChanges, record_removal};
 use crate::event::Event;
 use crate::reads::ReadSample;
 use crate::{adoption, messages};
+use activeactive::SlotMap;
+use activeactive::codec::Codec;
+use activeactive::journal::{Transaction, Update};
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock, random};
 use engine::Node;
+use engine::active_active::LockedKeys;
 use engine::changes::{
     ChangeListener, ClientAccess, LockedData, Operation, Read, Recording, Removal,
 };
 use engine::connections::blocking::Waiter;
-use engine::region::LockedKeys;
-use engine::services::{RegionRequest, RegionService, RegionStatus};
-use region::SlotMap;
-use region::codec::Codec;
-use region::journal::{Transaction, Update};
+use engine::services::{PeeringRequest, PeeringService, PeeringStatus};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
@@ -48,7 +48,7 @@ pub(crate) struct Service {
     /// regions list different peers while one of them joins or leaves.
     sequence_offset: u64,
     pub(crate) reads: ReadSample,
-    pub(crate) status: Mutex<RegionStatus>,
+    pub(crate) status: Mutex<PeeringStatus>,
 }
 
 /// The service, in a form that can hand out references to itself.
@@ -65,7 +65,7 @@ impl Service {
             message_slot: AtomicU32::new(u32::MAX),
             sequence_offset: values::murmur64(region_name(node).as_bytes(), 0) % SEQUENCE_STEP,
             reads: ReadSample::new(),
-            status: Mutex::new(Rank::Leaf, RegionStatus::default()),
+            status: Mutex::new(Rank::Leaf, PeeringStatus::default()),
         }
     }
 
@@ -187,16 +187,16 @@ impl ChangeListener for Handle {
     }
 }
 
-impl RegionService for Handle {
+impl PeeringService for Handle {
     fn written(&self) -> u64 {
         self.0.node.journal().written()
     }
 
-    fn submit(&self, request: RegionRequest, waiter: Arc<Waiter>) {
+    fn submit(&self, request: PeeringRequest, waiter: Arc<Waiter>) {
         self.0.send(Event::Request(request, waiter));
     }
 
-    fn status(&self) -> RegionStatus {
+    fn status(&self) -> PeeringStatus {
         self.0.status.lock().clone()
     }
 }

@@ -1,10 +1,10 @@
 //! Temporary files for the part of the backlog that does not fit in memory, and for staged full syncs.
 
+use activeactive::backlog::{Space, Spool, Spooled};
 use base::disk::Scratch;
 use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
 use engine::Node;
-use region::backlog::{Space, Spool, Spooled};
 use std::io::{self, SeekFrom};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};

@@ -4,23 +4,23 @@ use crate::capture::parse_commands;
 use crate::messages;
 use crate::service::Service;
 use crate::spool::FileSpool;
+use activeactive::backlog::{Spool, Spooled};
+use activeactive::journal::Update;
+use activeactive::store::{Access, Locked};
+use activeactive::{Key, KeyId, OwnedKeyId, Store, Unavailable, Write};
 use engine::Node;
+use engine::active_active::LockedKeys;
 use engine::args::OwnedRequest;
 use engine::connections::session::Session;
 use engine::data::image::logged_key;
 use engine::keys::KeyLocation;
 use engine::pipeline::{ListenerKeys, Worker};
-use engine::region::LockedKeys;
 use keyspace::{DbId, DbKind, DbOwner, Shard, Slot, StoredEntry};
-use region::backlog::{Spool, Spooled};
-use region::journal::Update;
-use region::store::{Access, Locked};
-use region::{Key, KeyId, OwnedKeyId, Store, Unavailable, Write};
 use smallvec::smallvec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-const _: () = assert!(region::slot_map::PARTITION_COUNT == keyspace::SHARD_COUNT);
+const _: () = assert!(activeactive::slot_map::PARTITION_COUNT == keyspace::SHARD_COUNT);
 
 pub(crate) struct KeyspaceStore<'n> {
     pub(crate) worker: Worker<'n>,

@@ -81,7 +81,7 @@ fn run(world: &World<'_>) -> Checked {
     let _pinned = crate::kernel::tracee::Pinned::to_current_cpu()?;
     let mut tasks = FuturesUnordered::new();
     tasks.extend(world.setup.nodes().map(|node| world.supervise(node).boxed_local()));
-    if world.setup.topology == Topology::ActiveRegions {
+    if world.setup.topology == Topology::ActiveActive {
         tasks.push(active::run(world).boxed_local());
     } else {
         tasks.extend(world.setup.clients().map(|host| world.run_client(host).boxed_local()));

@@ -1,8 +1,9 @@
 //! Deterministic simulation with faults. A seed determines a run, and always reproduces it.
 //!
 //! `deployment` runs the unmodified server on a virtual kernel, which replaces the clock, the network and the disk.
-//! [`cluster`] and [`regions`] run one protocol state machine without a server. `README.md` describes what each checks.
+//! [`cluster`] and [`active_active`] run one protocol state machine without a server. `README.md` describes what each checks.
 
+pub mod active_active;
 mod assertions;
 pub mod cluster;
 #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
@@ -11,7 +12,6 @@ mod draw;
 #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
 mod kernel;
 mod queue;
-pub mod regions;
 mod trace;
 
 #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]

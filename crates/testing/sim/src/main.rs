@@ -3,7 +3,7 @@
 #![allow(clippy::print_stdout, reason = "the results are printed to stdout")]
 
 use clap::Parser;
-use sim::{Trace, cluster, regions};
+use sim::{Trace, active_active, cluster};
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter};
 use std::process::ExitCode;
@@ -57,7 +57,7 @@ enum Subject {
         node_timeout: u64,
     },
     /// The state machine of active-active replication
-    Regions,
+    ActiveActive,
     #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
     #[command(hide = true)]
     Launch { program: std::path::PathBuf, arguments: Vec<String> },
@@ -82,9 +82,9 @@ fn main() -> ExitCode {
             let outcome = cluster::simulate_large(seed, shards.into(), timeout, campaign.trace());
             (outcome.map(|report| println!("{report}")).err(), BTreeMap::new())
         }),
-        Subject::Regions => campaign.run(&regions::Mutation::ALL, |seed, mutation| {
-            let regions::Outcome { violation, crashes, full_syncs, conflicts } =
-                regions::simulate(seed, mutation);
+        Subject::ActiveActive => campaign.run(&active_active::Mutation::ALL, |seed, mutation| {
+            let active_active::Outcome { violation, crashes, full_syncs, conflicts } =
+                active_active::simulate(seed, mutation);
             (
                 violation,
                 [("crashes", crashes), ("full syncs", full_syncs), ("conflicts", conflicts)].into(),

@@ -15,10 +15,10 @@ use crate::selection::Selection;
 use crate::store::Store;
 use crate::time::{self, Moment};
 use crate::{output, parallel};
+use activeactive::patch::{self, Step};
 use base::Millis;
 use client::slots::Slots;
 use keyspace::first_stage;
-use region::patch::{self, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn only_a_patch_with_an_element_creates_a_key() {
-        let name = region::Tag::String.name();
+        let name = activeactive::Tag::String.name();
         for (step, is_created) in [
             (Step::Set(&name, Some(b"v")), true),
             (Step::Set(&name, None), false),

@@ -126,7 +126,7 @@ fn a_link_that_is_up_but_delivers_nothing_is_reported() {
     let primary = start(&["--repl-diskless-sync-delay", "0"]);
     let (port, outages) = lossy_proxy(primary.port);
     let replica = start(&["--replicaof", "127.0.0.1", &port, "--repl-timeout", "600"]);
-    crate::support::regions::wait_for(&replica, "info replication", "master_link_status:up");
+    crate::support::active_active::wait_for(&replica, "info replication", "master_link_status:up");
     outages.fetch_add(1, Ordering::SeqCst);
     run(&primary, "set key value");
     let report = Report::of(&[&address(&replica)]);

@@ -3,7 +3,7 @@
 use super::{Report, address, fill, replica_of, run};
 use crate::support::doctor::{QUIET, doctor, start};
 use crate::support::server::{Server, ask, wait_until};
-use crate::support::{cluster, lossless, regions};
+use crate::support::{active_active, cluster, lossless};
 use harness::topology::Topology;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,7 +62,7 @@ fn a_group_whose_sentinels_have_their_own_password() {
         let mut client =
             crate::support::server::Client::connect(("127.0.0.1", port.parse().unwrap()));
         ask(&mut client, "auth other");
-        regions::shown(&client.call(&line.split(' ').collect::<Vec<_>>()))
+        active_active::shown(&client.call(&line.split(' ').collect::<Vec<_>>()))
     };
     for port in &sentinels {
         sentinel(port, &format!("sentinel monitor g 127.0.0.1 {} 2", primary.port));
@@ -164,10 +164,10 @@ fn active_regions() {
     run(&one, &format!("config set region-peers b={}", address(&other)));
     run(&other, &format!("config set region-peers a={}", address(&one)));
     for server in [&one, &other] {
-        regions::wait_for(server, "info region", "link=up");
-        regions::run(server, "get key");
+        active_active::wait_for(server, "info region", "link=up");
+        active_active::run(server, "get key");
     }
-    regions::wait_for(&replica, "info replication", "master_link_status:up");
+    active_active::wait_for(&replica, "info replication", "master_link_status:up");
     assert_healthy(&other, &replica, &[&address(&one), &address(&other)]);
 }
 
@@ -178,7 +178,7 @@ fn checks_that_are_not_permitted_are_listed() {
     let primary = start(&user);
     run(&primary, "set key value");
     let replica = replica_of(&primary, &user);
-    regions::wait_for(&replica, "info replication", "master_link_status:up");
+    active_active::wait_for(&replica, "info replication", "master_link_status:up");
     let (code, report) = doctor(&["--user", "viewer", "--password", "any", &address(&replica)]);
     assert_eq!(code, Some(0), "{report}");
     for part in [

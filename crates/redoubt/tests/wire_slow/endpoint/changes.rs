@@ -1,8 +1,8 @@
 //! The endpoint during failovers and slot migrations.
 
+use crate::support::active_active::shown;
 use crate::support::cluster::{Node, detect_failures};
 use crate::support::endpoint::{check, cluster, connect, fill, run, scan, send};
-use crate::support::regions::shown;
 use crate::support::server::{request, wait_until};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,7 +1,7 @@
 //! Pub/Sub, keyspace events and client-side caching on the endpoint.
 
+use crate::support::active_active::shown;
 use crate::support::endpoint::{Connection, TAGS, check, cluster, connect, run, send, words};
-use crate::support::regions::shown;
 use crate::support::server::wait_until;
 
 fn next(client: &mut Connection) -> String {

@@ -1,8 +1,8 @@
 //! Behavior that an application expects of a single server: order, statistics, settings that last, and idle workers.
 
+use crate::support::active_active::{self, shown};
 use crate::support::cluster::{agree, primaries, start_with};
 use crate::support::endpoint::{TAGS, check, cluster, connect, open_endpoint, run, send};
-use crate::support::regions::{self, shown};
 use crate::support::server::{request, wait_until};
 use client::info;
 
@@ -105,14 +105,14 @@ fn a_job_wakes_one_of_many_idle_workers() {
 fn a_push_in_another_region_wakes_a_worker() {
     let start = |name| primaries(1, &["--region-name", name]).remove(0).server;
     let servers = [start("a"), start("b")];
-    regions::connect(&servers);
+    active_active::connect(&servers);
     let mut worker = connect(open_endpoint(&servers[1]));
     // The timeout ends before the worker would try its queues again by itself.
     send(&mut worker, "blpop a b 8");
     wait_until(
-        || regions::run(&servers[1], "info commandstats").contains("cmdstat_blpop:calls=2"),
+        || active_active::run(&servers[1], "info commandstats").contains("cmdstat_blpop:calls=2"),
         String::new,
     );
-    regions::expect(&servers[0], "rpush b job", "1");
+    active_active::expect(&servers[0], "rpush b job", "1");
     assert_eq!(shown(&worker.reply()), "b job");
 }

@@ -1,9 +1,9 @@
 //! Placement rules: their changes, and the nodes and tools that must apply them.
 
+use crate::support::active_active::shown;
 use crate::support::backup::backup;
 use crate::support::cluster::{Node, agree, primaries, start_with};
 use crate::support::endpoint::{check, cluster, connect, fill, open_endpoint, run, send, words};
-use crate::support::regions::shown;
 use crate::support::server::{Process, Server};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -1,6 +1,6 @@
 //! Starts servers from copies of the directories in `samples-vN`.
 
-use crate::support::regions::{expect, run, shown};
+use crate::support::active_active::{expect, run, shown};
 use crate::support::server::{Server, wait_until};
 use std::fs;
 use std::net::TcpListener;

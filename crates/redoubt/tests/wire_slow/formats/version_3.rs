@@ -1,9 +1,9 @@
 //! The samples of format version 3. `samples-v3/README.md` lists the commands that wrote them.
 
 use super::samples::{HOST, check_data, copy, reserve, start, start_at, wait_for_primary};
+use crate::support::active_active::{expect, run, synchronize_fully, wait_for};
 use crate::support::backup::backup;
 use crate::support::lossless::{elected, field};
-use crate::support::regions::{expect, run, synchronize_fully, wait_for};
 use crate::support::server::{Server, ask};
 use std::fs;
 

@@ -1,7 +1,7 @@
 //! The samples of format version 4. `samples-v4/README.md` lists the commands that wrote them.
 
 use super::samples::{HOST, check_data, copy, reserve, start, start_at, wait_for_primary};
-use crate::support::regions::{expect, run, shown, synchronize_fully, wait_for};
+use crate::support::active_active::{expect, run, shown, synchronize_fully, wait_for};
 use crate::support::server::{Client, Server};
 use std::fs;
 use std::net::TcpStream;

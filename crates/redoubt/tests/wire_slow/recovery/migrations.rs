@@ -1,9 +1,9 @@
 //! A cluster is restored to a time during a slot migration.
 
 use super::restored;
+use crate::support::active_active;
 use crate::support::backup::{backup, command};
 use crate::support::cluster::{self, Node};
-use crate::support::regions;
 use crate::support::server::{Process, Server, wait_until};
 use base::clock;
 use resp::value::Value;
@@ -69,7 +69,7 @@ fn a_key_that_an_active_region_deleted_before_a_migration_stays_deleted() {
     let address = format!("127.0.0.1:{}", source.server.port);
     let keys = [KEYS[1], KEYS[2]];
     for key in keys {
-        regions::expect(&source.server, &format!("set {key} v"), "OK");
+        active_active::expect(&source.server, &format!("set {key} v"), "OK");
     }
     let store = tempfile::tempdir().unwrap();
     let _run =
@@ -78,10 +78,10 @@ fn a_key_that_an_active_region_deleted_before_a_migration_stays_deleted() {
     sync();
     wait_for_lag();
 
-    let slot = regions::run(&source.server, "cluster keyslot b");
-    regions::expect(&source.server, &format!("del {}", KEYS[2]), "1");
+    let slot = active_active::run(&source.server, "cluster keyslot b");
+    active_active::expect(&source.server, &format!("del {}", KEYS[2]), "1");
     target.ask(&format!("cluster migration import {slot} {slot}"));
-    regions::wait_for(&target.server, "set {b}marker v", "OK");
+    active_active::wait_for(&target.server, "set {b}marker v", "OK");
     let received = || backup(&["log", "--grep", "^set .*marker"], store.path());
     wait_until(|| received().contains("marker"), received);
     let time = received().split(' ').next().unwrap().to_owned();

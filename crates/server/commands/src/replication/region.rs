@@ -3,7 +3,7 @@
 use super::region_definitions::{DEFINE, DEFINITIONS};
 use crate::help;
 use base::{Millis, clock};
-use engine::services::{RegionRequest, RegionService};
+use engine::services::{PeeringRequest, PeeringService};
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{
     Arg, Category, CommandSpec, EndpointRoute, Flag, Group, KeyFlag, KeySpec, ReplyJoin, ReplyShape,
@@ -140,15 +140,15 @@ const UPDATE: Command = Command {
     subcommands: &[],
 };
 
-fn service<'n>(cx: &Context<'n>) -> Result<&'n dyn RegionService, CommandError> {
-    cx.node.services().region().ok_or_else(|| {
+fn service<'n>(cx: &Context<'n>) -> Result<&'n dyn PeeringService, CommandError> {
+    cx.node.services().peering().ok_or_else(|| {
         CommandError::text(
             "ERR active-active replication is disabled; set region-name or active-replica",
         )
     })
 }
 
-fn submit(cx: &mut Context<'_>, args: &Args<'_>, request: RegionRequest) -> CommandResult {
+fn submit(cx: &mut Context<'_>, args: &Args<'_>, request: PeeringRequest) -> CommandResult {
     let service = service(cx)?;
     if !cx.may_block() {
         return Err(CommandError::NotInTransaction);
@@ -211,7 +211,7 @@ fn wait(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     }
     let deadline = (timeout > 0).then(|| Millis(clock::monotonic().0.saturating_add(timeout)));
-    submit(cx, args, RegionRequest::Wait { regions, written, deadline })
+    submit(cx, args, PeeringRequest::Wait { regions, written, deadline })
 }
 
 fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -223,13 +223,13 @@ fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         )));
     }
     let greeting = args.bytes()?.to_vec();
-    submit(cx, args, RegionRequest::Sync(greeting))
+    submit(cx, args, PeeringRequest::Sync(greeting))
 }
 
 fn frame(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let is_compressed = args.integer()? != 0;
     let bytes = args.arguments().collect::<Vec<_>>().concat();
-    submit(cx, args, RegionRequest::Frame { is_compressed, bytes })
+    submit(cx, args, PeeringRequest::Frame { is_compressed, bytes })
 }
 
 fn marks(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -237,7 +237,7 @@ fn marks(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(CommandError::text("ERR REGION MARKS is only allowed during a slot migration"));
     }
     let bytes = args.bytes()?.to_vec();
-    submit(cx, args, RegionRequest::Marks(bytes))
+    submit(cx, args, PeeringRequest::Marks(bytes))
 }
 
 pub(super) fn require_stream(cx: &Context<'_>, subcommand: &str) -> CommandResult {

@@ -4,7 +4,7 @@ use super::{Change, Removal, WriteAccess, WriteResult};
 use crate::args::Request;
 use crate::data::key_location::KeyLocation;
 use crate::event::SubkeyEvent;
-use crate::journal::transaction::Transaction;
+use activeactive::journal::Transaction;
 use base::Millis;
 use keyspace::{DbId, Shard};
 use std::fmt;

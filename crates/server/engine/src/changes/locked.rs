@@ -7,9 +7,9 @@ use crate::effects::Effects;
 use crate::error::{CommandError, CommandResult};
 use crate::event::SubkeyEvent;
 use crate::gates;
-use crate::journal::transaction::Transaction;
 use crate::keys::LockedShards;
 use crate::node::{Node, PanicGuard};
+use activeactive::journal::Transaction;
 use keyspace::{DbId, DbKind, Shard};
 
 enum Shards<'a> {

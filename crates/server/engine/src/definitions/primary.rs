@@ -3,8 +3,8 @@
 use super::records::{DefinitionState, Records};
 use super::source::{DefinitionSource, Step};
 use crate::node::Node;
+use activeactive::codec::Codec;
 use oplog::{Batch, Framing};
-use region::codec::Codec;
 use std::sync::Arc;
 
 impl Node {

@@ -8,7 +8,7 @@
 //! ```
 
 use super::source::Contents;
-use region::codec::{Codec, Malformed};
+use activeactive::codec::{Codec, Malformed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

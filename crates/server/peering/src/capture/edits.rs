@@ -1,10 +1,10 @@
 //! The commands with which other regions repeat an edit: those that replicas receive, if each has an [edited
 //! key](CommandEntry::edited_key).
 
+use activeactive::operation::Edit;
 use engine::args::OwnedRequest;
 use engine::changes::WriteCommand;
 use engine::{CommandEntry, Node};
-use region::operation::Edit;
 use spec::{Flag, Group};
 use std::collections::BTreeMap;
 

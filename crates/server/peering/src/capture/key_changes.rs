@@ -2,14 +2,14 @@
 
 use super::lists;
 use super::recorder::{Writes, member_tag, replacement};
+use activeactive::counter::Sum;
+use activeactive::element::Condition;
+use activeactive::operation::Edit;
+use activeactive::{Key, Kind, Name, Tag, Write, parse_float};
+use engine::active_active::StoredKey;
 use engine::changes::{Change, Element, ListEdit, WriteAccess};
 use engine::keys::KeyLocation;
-use engine::region::StoredKey;
 use keyspace::Entry;
-use region::counter::Sum;
-use region::element::Condition;
-use region::operation::Edit;
-use region::{Key, Kind, Name, Tag, Write, parse_float};
 use smallvec::{SmallVec, smallvec};
 use values::string::parse_i64;
 use values::{List, ListRef};

@@ -1,9 +1,9 @@
 //! Mirrors the edits of a list in its positions, which still have the previous length, and names the changed elements.
 
 use super::recorder::Writes;
+use activeactive::{Stamp, Tag, Write, position};
+use engine::active_active::StoredKey;
 use engine::changes::ListEdit;
-use engine::region::StoredKey;
-use region::{Stamp, Tag, Write, position};
 use std::ops::Range;
 use values::list::End;
 use values::{List, ListRef};

@@ -2,10 +2,10 @@
 
 use super::lists;
 use crate::store;
+use activeactive::{Key, Kind, Name, Tag, Write};
+use engine::active_active::{LockedKeys, StoredKey};
 use engine::changes::Removal;
-use engine::region::{LockedKeys, StoredKey};
 use keyspace::{DbId, SHARD_COUNT};
-use region::{Key, Kind, Name, Tag, Write};
 use smallvec::SmallVec;
 use values::{List, ListRef};
 

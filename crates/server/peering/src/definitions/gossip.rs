@@ -7,11 +7,11 @@
 use crate::event::Event;
 use crate::messages;
 use crate::service::Service;
+use activeactive::codec::{Codec, Malformed};
+use activeactive::journal::Transaction;
 use base::clock;
 use engine::definitions::Offer;
 use engine::definitions::records::Records;
-use region::codec::{Codec, Malformed};
-use region::journal::Transaction;
 use std::sync::atomic::Ordering;
 
 /// The interval between summaries, and the minimum one between copies.

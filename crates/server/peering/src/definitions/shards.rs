@@ -1,9 +1,9 @@
 //! Exchanges the records of definitions between the primaries of a cluster, with `REGION DEFINITIONS`.
 
+use activeactive::codec::Codec;
 use engine::Node;
 use engine::connections::catalog_exchange::{self, Exchange, Primary, SharedCatalog, Task};
 use engine::definitions::records::Records;
-use region::codec::Codec;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 

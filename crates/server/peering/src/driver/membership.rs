@@ -17,6 +17,7 @@ pub(super) use announcement::Announcement;
 
 use crate::event::LinkEvent;
 use crate::service::{Service, region_name};
+use activeactive::PEERS_MAX;
 use announcement::{Entry, parse_address};
 use base::{HostPort, Millis, clock};
 use conf::{RegionPeer, Settings};
@@ -24,7 +25,6 @@ use contact::{Contact, Outcome};
 use engine::services::PeerStatus;
 use file::PeerFile;
 use graph::{Graph, Set, only};
-use region::PEERS_MAX;
 use resp::{Protocol, Writer};
 use std::sync::Arc;
 

@@ -3,17 +3,17 @@
 use super::membership::Announcement;
 use super::{Driver, now};
 use crate::greeting::{Greeting, Welcome};
+use activeactive::Store;
+use activeactive::codec::Codec;
+use activeactive::journal::Update;
+use activeactive::message::{Frame, Offer, Plan};
+use activeactive::site::Rejection;
+use activeactive::slot_map::SLOT_COUNT;
 use base::{HostPort, Millis, clock};
 use cluster::Owner;
 use engine::connections::blocking::Waiter;
 use engine::connections::mailbox::Answer;
-use engine::services::RegionRequest;
-use region::Store;
-use region::codec::Codec;
-use region::journal::Update;
-use region::message::{Frame, Offer, Plan};
-use region::site::Rejection;
-use region::slot_map::SLOT_COUNT;
+use engine::services::PeeringRequest;
 use resp::{Protocol, Writer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,9 +50,9 @@ fn decode(bytes: &[u8], is_compressed: bool) -> Option<Frame> {
 }
 
 impl Driver<'_> {
-    pub(super) fn handle_request(&mut self, request: RegionRequest, waiter: Arc<Waiter>) {
+    pub(super) fn handle_request(&mut self, request: PeeringRequest, waiter: Arc<Waiter>) {
         let task = match request {
-            RegionRequest::Sync(bytes) => {
+            PeeringRequest::Sync(bytes) => {
                 let reply = match Announcement::parse(&bytes) {
                     Some(other) => self.membership.receive(&other, &waiter.client.address),
                     None => self.welcome(&bytes),
@@ -61,12 +61,12 @@ impl Driver<'_> {
                 self.update_access();
                 return self.reply(&waiter, reply);
             }
-            RegionRequest::Frame { is_compressed, bytes } => {
+            PeeringRequest::Frame { is_compressed, bytes } => {
                 self.counters.received_bytes += bytes.len() as u64;
                 decode(&bytes, is_compressed).map(Task::Frame)
             }
-            RegionRequest::Marks(bytes) => Update::decode(&bytes).ok().map(Task::Marks),
-            RegionRequest::Wait { regions, written, deadline } => {
+            PeeringRequest::Marks(bytes) => Update::decode(&bytes).ok().map(Task::Marks),
+            PeeringRequest::Wait { regions, written, deadline } => {
                 Some(Task::Wait { regions, written, deadline })
             }
         };

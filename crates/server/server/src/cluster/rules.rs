@@ -159,7 +159,7 @@ impl Shared {
         if purpose == Purpose::Inherit {
             return Ok(machine.inherited_rules() == Some(rules.as_str()));
         }
-        machine.check_rules(rules, self.node.services().region().is_some())?;
+        machine.check_rules(rules, self.node.services().peering().is_some())?;
         Ok(machine.rules() != rules)
     }
 }

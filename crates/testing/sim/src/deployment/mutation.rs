@@ -71,7 +71,7 @@ pub enum Mutation {
 impl Mutation {
     /// Returns the mutations of active-active deployments if the options select those, and otherwise all others.
     pub fn selected_by(options: &Options) -> Vec<Mutation> {
-        let is_active = |options: &Options| options.topology == Some(Topology::ActiveRegions);
+        let is_active = |options: &Options| options.topology == Some(Topology::ActiveActive);
         let mut mutations = <Mutation as clap::ValueEnum>::value_variants().to_vec();
         mutations.retain(|one| is_active(&one.prepare(options).0) == is_active(options));
         mutations
@@ -79,7 +79,7 @@ impl Mutation {
 
     /// Returns options under which the mutation soon has an effect, and a part of the violation that it must cause.
     pub fn prepare(self, options: &Options) -> (Options, &'static str) {
-        let active = |symptom| (Topology::ActiveRegions, &[Fault::RegionPartition][..], symptom);
+        let active = |symptom| (Topology::ActiveActive, &[Fault::RegionPartition][..], symptom);
         let (topology, faults, symptom) = match self {
             Mutation::SwappedWrites => active("out of order"),
             Mutation::SplitTransaction => active("Transaction is visible in part"),
@@ -101,7 +101,7 @@ impl Mutation {
             Mutation::UnindexedKeys => (Topology::Group, &[Fault::Switchover][..], "to the index"),
             Mutation::EvictedData => (Topology::Group, &[Fault::Eviction][..], "is missing"),
             Mutation::AlteredPassiveCluster => {
-                (Topology::ClusterRegions, &[Fault::SlowDisk][..], "differ in")
+                (Topology::PassiveCluster, &[Fault::SlowDisk][..], "differ in")
             }
             Mutation::AlteredPassiveGroup => {
                 (Topology::LosslessSource, &[Fault::SlowDisk][..], "differ in")

@@ -124,7 +124,7 @@ impl World<'_> {
                 *victim.get_or_insert(node) == node
             }
             // An interrupted switchover leaves both regions read-only.
-            (Fault::Reconfiguration, Topology::Regions | Topology::ClusterRegions) => {
+            (Fault::Reconfiguration, Topology::PassiveGroup | Topology::PassiveCluster) => {
                 lasting.is_none()
             }
             // An asynchronous replica that has restarted waits for a node that may have newer data.

@@ -64,7 +64,7 @@ pub struct Options {
     /// Inject only these faults
     #[arg(long, value_delimiter = ',')]
     pub faults: Vec<Fault>,
-    /// In active-regions, do not check the order and atomicity of writes
+    /// In active-active, do not check the order and atomicity of writes
     #[arg(long)]
     pub no_order_check: bool,
     /// The assumption to break.
@@ -84,13 +84,13 @@ pub enum Topology {
     /// 2 shards of 3 voters, and sometimes a replica that does not vote
     LosslessCluster,
     /// An active and a passive group
-    Regions,
+    PassiveGroup,
     /// An active and a passive cluster
-    ClusterRegions,
+    PassiveCluster,
     /// A lossless group, and a passive group that replicates from it
     LosslessSource,
     /// 2 to 5 active-active regions, each a single server, a group or a cluster
-    ActiveRegions,
+    ActiveActive,
 }
 
 /// The nodes that have one dataset: a group, or a shard of a cluster. The first starts as the primary.
@@ -137,7 +137,7 @@ impl Topology {
         Topology::Cluster,
         Topology::LosslessGroup,
         Topology::LosslessCluster,
-        Topology::Regions,
+        Topology::PassiveGroup,
     ];
 
     pub(super) fn is_lossless(self) -> bool {
@@ -148,11 +148,11 @@ impl Topology {
     }
 
     pub(super) fn is_cluster(self) -> bool {
-        matches!(self, Topology::Cluster | Topology::LosslessCluster | Topology::ClusterRegions)
+        matches!(self, Topology::Cluster | Topology::LosslessCluster | Topology::PassiveCluster)
     }
 
     pub(super) fn has_passive_region(self) -> bool {
-        matches!(self, Topology::Regions | Topology::ClusterRegions | Topology::LosslessSource)
+        matches!(self, Topology::PassiveGroup | Topology::PassiveCluster | Topology::LosslessSource)
     }
 
     /// Returns whether the deployment is one asynchronous group or cluster.
@@ -185,10 +185,10 @@ pub(super) fn endpoint(node: HostId) -> String {
 
 fn draw_settings(topology: Topology, options: &Options, random: &mut Random) -> Vec<&'static str> {
     let specific = match topology {
-        Topology::Group | Topology::Regions | Topology::ActiveRegions => {
+        Topology::Group | Topology::PassiveGroup | Topology::ActiveActive => {
             &["replica-forward yes", FENCE, "sentinel fast-failover main yes"][..]
         }
-        Topology::Cluster | Topology::ClusterRegions => {
+        Topology::Cluster | Topology::PassiveCluster => {
             &["cluster-forward yes", "cluster-fast-failover yes", ENDPOINT, RULES]
         }
         Topology::LosslessGroup | Topology::LosslessSource => {
@@ -220,9 +220,9 @@ impl Setup {
             Topology::Group => (1, 3),
             Topology::Cluster => (3, 2),
             Topology::LosslessGroup => (1, pick(random, &[3, 3, 3, 5])),
-            Topology::LosslessCluster | Topology::Regions | Topology::LosslessSource => (2, 3),
-            Topology::ClusterRegions => (6, 2),
-            Topology::ActiveRegions => return Setup::draw_active(options, random),
+            Topology::LosslessCluster | Topology::PassiveGroup | Topology::LosslessSource => (2, 3),
+            Topology::PassiveCluster => (6, 2),
+            Topology::ActiveActive => return Setup::draw_active(options, random),
         };
         let shard = |index| Shard {
             members: (index * size..).take(size).collect(),

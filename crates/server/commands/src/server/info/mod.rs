@@ -186,7 +186,7 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             *requested |= which(section);
         }
     };
-    let has_regions = cx.node.services().region().is_some();
+    let has_regions = cx.node.services().peering().is_some();
     let is_lossless = cx.node.settings().lossless.get();
     let is_enabled = |section: &Section| {
         has_regions && section.heading == "Region" || is_lossless && section.heading == "Lossless"

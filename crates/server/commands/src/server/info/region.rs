@@ -2,12 +2,12 @@
 
 use super::Field::{self, Always, Lines, When};
 use super::context::{self, InfoContext};
-use engine::services::{PeerStatus, RegionStatus};
+use engine::services::{PeerStatus, PeeringStatus};
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 pub(super) const FIELDS: &[Field] = &[
-    Always("region_enabled", |info| context::flag(info.node.services().region().is_some())),
+    Always("region_enabled", |info| context::flag(info.node.services().peering().is_some())),
     When("region_name", |info| status(info).map(|_| info.node.settings().region_name.string())),
     When("region_peers", |info| {
         let (settings, found) = (info.node.settings(), status(info)?.peers.len());
@@ -32,8 +32,8 @@ pub(super) const FIELDS: &[Field] = &[
     Lines(&["region_peer<n>:name=,addr=,link=,lag_ms=,pending=,last_io_seconds=,error="], peers),
 ];
 
-fn status(info: &InfoContext<'_>) -> Option<RegionStatus> {
-    Some(info.node.services().region()?.status())
+fn status(info: &InfoContext<'_>) -> Option<PeeringStatus> {
+    Some(info.node.services().peering()?.status())
 }
 
 fn peers(info: &InfoContext<'_>, text: &mut String) {

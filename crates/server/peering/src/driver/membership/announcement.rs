@@ -2,10 +2,10 @@
 //!
 //! It is sent with `REGION SYNC`, and starts with a zero byte. A greeting never does, because its name is not empty.
 
+use activeactive::codec::Codec;
+use activeactive::codec_of_fields;
 use base::HostPort;
 use conf::RegionPeer;
-use region::codec::Codec;
-use region::codec_of_fields;
 use std::collections::VecDeque;
 
 const PREFIX: &[u8] = &[0];

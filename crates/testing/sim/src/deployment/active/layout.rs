@@ -55,7 +55,7 @@ impl Setup {
             faults.extend(Fault::IN_ACTIVE_REGIONS.iter().filter(|_| random.one_in(2)));
         }
         Setup {
-            topology: Topology::ActiveRegions,
+            topology: Topology::ActiveActive,
             shards,
             regions,
             faults,

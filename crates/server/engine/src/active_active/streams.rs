@@ -1,0 +1,151 @@
+//! The elements of streams: entries, the last ID and consumer groups.
+//!
+//! Consumers and pending entries belong to one region. Of a group, the regions share only its existence and the ID up
+//! to which all entries are acknowledged.
+
+use super::key::StoredKey;
+use crate::event::Event;
+use activeactive::codec::{put_bytes, take_bytes};
+use activeactive::{Name, Tag};
+use values::Stream;
+use values::stream::{Entry, Group, Limits, StreamId};
+
+const ID_BYTES: usize = 16;
+
+fn id_of(bytes: &[u8]) -> Option<StreamId> {
+    let (ms, seq) = bytes.split_first_chunk()?;
+    Some(StreamId::new(u64::from_be_bytes(*ms), u64::from_be_bytes(seq.try_into().ok()?)))
+}
+
+fn encode(entry: &Entry<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for (field, value) in entry.fields() {
+        put_bytes(&mut bytes, &field.to_vec());
+        put_bytes(&mut bytes, &value.to_vec());
+    }
+    bytes
+}
+
+fn decode(mut bytes: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut pairs = Vec::new();
+    while !bytes.is_empty() {
+        pairs.extend([take_bytes(&mut bytes).ok()?, take_bytes(&mut bytes).ok()?]);
+    }
+    Some(pairs).filter(|pairs| !pairs.is_empty())
+}
+
+/// Returns the ID up to which `group` has acknowledged all entries.
+fn acknowledged(stream: &Stream, group: &Group) -> Vec<u8> {
+    let id = stream.first_unacknowledged(group).map_or(group.last_id, |first| {
+        let mut earlier =
+            stream.range_backwards(StreamId::MIN, first.previous().unwrap_or_default());
+        earlier.next().map_or(StreamId::MIN, |entry| entry.id.min(group.last_id))
+    });
+    id.to_be_bytes().to_vec()
+}
+
+/// Adds an entry from another region. A group that has already read past its ID still gets it.
+fn add_entry(stream: &mut Stream, id: StreamId, pairs: &[&[u8]], limits: Limits) {
+    let is_new = !stream.delete(id);
+    if stream.insert(id, pairs, limits).is_err() || !is_new {
+        return;
+    }
+    let passed = stream.groups().iter().filter(|(_, group)| group.last_id >= id);
+    for name in passed.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        stream.mark_undelivered(&name, id);
+    }
+}
+
+/// Creates the group `name`, or advances it. `progress` is described at [`activeactive::Key::set`].
+fn advance_group(stream: &mut Stream, name: &[u8], progress: &[u8]) {
+    let (id, unread) = progress.split_at_checked(ID_BYTES).unwrap_or_default();
+    let id = id_of(id).unwrap_or_default();
+    let entries_read = stream.added_up_to(id);
+    stream.add_group(name, Group::new(id, entries_read));
+    let Some(group) = stream.group_mut(name) else { return };
+    if group.last_id < id {
+        (group.last_id, group.entries_read) = (id, entries_read);
+    }
+    if let Some((_, unread)) = unread.split_first() {
+        group.unmark_undelivered(..=id);
+        unread.chunks(ID_BYTES).filter_map(id_of).for_each(|id| group.mark_undelivered(id));
+    }
+}
+
+impl StoredKey<'_> {
+    pub(super) fn get_in_stream(&self, tag: Tag, suffix: &[u8]) -> Option<Vec<u8>> {
+        let stream = self.view::<Stream>()?;
+        match tag {
+            Tag::Entry => stream.get(id_of(suffix)?).as_ref().map(encode),
+            Tag::Group => stream.group(suffix).map(|group| acknowledged(stream, group)),
+            _ => Some(stream.last_id.to_be_bytes().to_vec()),
+        }
+    }
+
+    /// Returns the entries up to `id` that the group `name` has not read. All are unread if it does not exist.
+    pub(super) fn unread_by(&self, name: &[u8], id: &[u8]) -> Option<Vec<Name>> {
+        let (stream, last) = (self.view::<Stream>()?, id_of(id)?);
+        let group = stream.group(name);
+        let marked = group
+            .into_iter()
+            .flat_map(|group| stream.undelivered(group))
+            .take_while(|id| *id <= last);
+        let read = group.map(|group| group.last_id);
+        let later = stream.range(read.unwrap_or(StreamId::MIN), last).map(|entry| entry.id);
+        let all = marked.chain(later.filter(|id| Some(*id) > read));
+        Some(all.map(|id| Tag::Entry.with(&id.to_be_bytes())).collect())
+    }
+
+    /// Returns the entries and groups.
+    pub(super) fn stream_elements(&self) -> Vec<(Name, Vec<u8>)> {
+        let Some(stream) = self.view::<Stream>() else { return Vec::new() };
+        let entries = stream.range(StreamId::MIN, StreamId::MAX);
+        let entries =
+            entries.map(|entry| (Tag::Entry.with(&entry.id.to_be_bytes()), encode(&entry)));
+        let groups = stream.groups().iter();
+        entries
+            .chain(groups.map(|(name, group)| (Tag::Group.with(name), acknowledged(stream, group))))
+            .collect()
+    }
+
+    pub(super) fn set_in_stream(&mut self, tag: Tag, suffix: &[u8], value: Option<&[u8]>) {
+        let settings = self.node.settings();
+        let limits = Limits {
+            block_bytes: settings.stream_node_max_bytes.size(),
+            block_entries: settings.stream_node_max_entries.size(),
+        };
+        let stream = self.view::<Stream>();
+        let (exists, is_empty) = (stream.is_some(), stream.is_some_and(Stream::has_no_entry));
+        let last_id = stream.map(|stream| stream.last_id);
+        match (tag, value) {
+            (Tag::Entry, Some(value)) => {
+                let Some((id, pairs)) = id_of(suffix).zip(decode(value)) else { return };
+                self.edit(Event::StreamAdd, |stream| add_entry(stream, id, &pairs, limits));
+            }
+            (Tag::Entry, None) if exists => {
+                let id = id_of(suffix).unwrap_or_default();
+                self.edit(Event::StreamDelete, |stream: &mut Stream| _ = stream.delete(id));
+            }
+            (Tag::LastId, Some(value)) if id_of(value) != last_id => {
+                self.edit(Event::StreamSetId, |stream: &mut Stream| {
+                    let last = stream.last().map(|entry| entry.id);
+                    stream.set_last_id(id_of(value).max(last).unwrap_or_default());
+                });
+            }
+            (Tag::LastId, None) if is_empty => self.delete_value(),
+            (Tag::Group, Some(value)) if exists => {
+                let is_new = self.get_in_stream(tag, suffix).is_none();
+                let event = if is_new { Event::StreamGroupCreate } else { Event::StreamGroupSetId };
+                self.edit(event, |stream| {
+                    advance_group(stream, suffix, value);
+                });
+            }
+            (Tag::Group, None) if exists => {
+                self.edit(Event::StreamGroupDestroy, |stream: &mut Stream| {
+                    _ = stream.remove_group(suffix);
+                });
+            }
+            _ => {}
+        }
+    }
+}
