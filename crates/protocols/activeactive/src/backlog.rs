@@ -77,6 +77,17 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
+    /// Returns a segment for `chunk` that counts no entries yet.
+    pub(crate) fn empty(start: Position, chunk: Chunk) -> Segment {
+        Segment { start, end: start, latest: 0, chunk }
+    }
+
+    /// Counts an entry of the chunk.
+    pub(crate) fn add(&mut self, entry: &Entry<'_>) {
+        self.end.advance(entry);
+        self.latest = self.latest.max(entry.header.stamp.time);
+    }
+
     fn len(&self) -> u64 {
         self.end.bytes - self.start.bytes
     }
@@ -133,6 +144,33 @@ impl Backlog {
         self.tail.extend_from_slice(entry.bytes);
         self.tail_latest = self.tail_latest.max(entry.header.stamp.time);
         self.end.advance(entry);
+    }
+
+    /// Appends `segment` without reading it, if it and all earlier ones are on disk. Returns whether it has.
+    pub(crate) fn push_spooled(&mut self, segment: &Segment) -> bool {
+        if !matches!(segment.chunk, Chunk::Disk(_)) || self.space().memory > 0 {
+            return false;
+        }
+        let start = self.end;
+        self.end.bytes += segment.len();
+        self.end.count += segment.end.count - segment.start.count;
+        self.segments.push_back(Segment { start, end: self.end, ..segment.clone() });
+        self.tail_start = self.end;
+        self.spooled += 1;
+        self.disk_bytes += segment.len();
+        true
+    }
+
+    /// Returns all entries as segments, each with the slots whose entries in it are valid.
+    pub(crate) fn segments(&self) -> Vec<(Segment, SlotMap<bool>)> {
+        let chunk = Chunk::Memory(Arc::new(self.tail.clone()));
+        let tail =
+            Segment { start: self.tail_start, end: self.end, latest: self.tail_latest, chunk };
+        let with_slots = |segment: Segment| {
+            let valid = self.valid_slots(segment.start);
+            (segment, valid)
+        };
+        self.segments.iter().cloned().chain([tail]).map(with_slots).collect()
     }
 
     /// Closes the open chunk if it is full. Its last transaction must be complete.

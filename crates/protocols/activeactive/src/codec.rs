@@ -75,6 +75,7 @@ pub fn put_optional(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 ///
 /// # Errors
 /// Returns an error if the input is truncated or invalid.
+#[inline]
 pub fn take_optional<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, Malformed> {
     bool::take(input)?.then(|| take_bytes(input)).transpose()
 }
@@ -180,10 +181,12 @@ impl Codec for f64 {
 }
 
 impl Codec for bool {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         out.push(u8::from(*self));
     }
 
+    #[inline]
     fn take(input: &mut &[u8]) -> Result<Self, Malformed> {
         match input.split_off_first() {
             Some(0) => Ok(false),

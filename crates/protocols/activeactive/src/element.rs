@@ -12,6 +12,7 @@
 use crate::codec::{Codec, Malformed, codec_of_variants, put_bytes};
 use crate::codec_of_fields;
 use crate::counter::{Run, Runs};
+use crate::name::Tag;
 use crate::stamp::{Stamp, Version};
 use smallvec::SmallVec;
 
@@ -134,6 +135,16 @@ impl Element {
 
     pub(crate) fn is_counter(&self) -> bool {
         self.runs.iter().any(Run::is_live)
+    }
+
+    /// Returns whether the value is disputed, and has not been proposed.
+    pub(crate) fn has_open_dispute(&self) -> bool {
+        self.dispute.is_some_and(|one| one.disclosure == Disclosure::Nothing)
+    }
+
+    /// Returns whether a dispute of the element with `tag` ends with an assignment, because no digest can settle it.
+    pub(crate) fn is_settled_by_assignment(&self, tag: Tag) -> bool {
+        self.is_counter() || !tag.is_editable()
     }
 
     /// Returns the time of the latest write in the record, or 0.

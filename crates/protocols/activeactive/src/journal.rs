@@ -6,11 +6,13 @@
 //! An operation gets its timestamp while its key is locked, and enters the backlog before the key is unlocked. The
 //! timestamps of a writer therefore ascend within each slot, and the backlog is a serial order of all operations.
 
+mod image;
 mod retention;
 #[cfg(test)]
 mod tests;
 mod update;
 
+pub use image::Image;
 pub use update::{Update, Versions};
 
 use crate::backlog::{Backlog, Chunk, Position, Space};
@@ -21,7 +23,11 @@ use crate::operation::Origin;
 use crate::slot_map::{SlotMap, partition_of};
 use crate::stamp::{Coverage, Stamp, Version};
 use base::lock::{Mutex, Rank};
+use std::collections::BTreeMap;
 
+/// The largest difference between the clocks of two regions. A time that is further ahead stems from a wrong clock, and no
+/// clock follows it, because writes would then be ordered by their number instead of their time.
+pub const CLOCK_DIFFERENCE_US_MAX: u64 = 60_000_000;
 /// The number of the region's writers that are remembered.
 const WRITERS_MAX: usize = 256;
 /// The capacity that a transaction retains for the next one, in bytes.
@@ -34,6 +40,8 @@ pub struct Transaction {
     pub entries: Vec<u8>,
     /// The time of the first operation.
     started: Option<u64>,
+    /// The next operation starts a new part.
+    is_split: bool,
 }
 
 impl Transaction {
@@ -41,6 +49,11 @@ impl Transaction {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Lets other regions apply the operations so far separately from the later ones.
+    pub fn split(&mut self) {
+        self.is_split = true;
     }
 
     /// A receiver skips an operation that is older than one that it has from the same writer.
@@ -68,6 +81,8 @@ struct State {
     writers: Vec<u32>,
     /// The time at which the current term has started.
     term_start: u64,
+    /// See [`Update::members`].
+    members: BTreeMap<u64, bool>,
     /// The time of the latest local operation, and of the latest one of any region.
     written: u64,
     latest: u64,
@@ -117,7 +132,11 @@ impl State {
         }
         self.latest = self.latest.max(stamp.time);
         self.is_writer_used |= stamp.writer == self.clock.writer;
-        self.observe(stamp.time);
+    }
+
+    /// Returns the time up to which the regions count on having all writes, so that no later write may have an earlier one.
+    fn heard(&self) -> u64 {
+        self.marks.values().map(|marks| marks.heard).max().unwrap_or(0)
     }
 
     fn add_writer(&mut self, writer: u32) {
@@ -147,6 +166,10 @@ impl State {
     }
 }
 
+fn is_plausible(time: u64, now_us: u64) -> bool {
+    time <= now_us.saturating_add(CLOCK_DIFFERENCE_US_MAX)
+}
+
 /// The journal, which all threads of a node share.
 #[derive(Debug)]
 pub struct Journal {
@@ -168,11 +191,23 @@ impl Journal {
     /// Starts a term as the primary, with a `writer` that has never been used.
     pub fn restart(&self, writer: u32, now_us: u64) {
         let mut state = self.state.lock();
-        state.clock = Stamp { time: state.clock.time.max(now_us), writer };
+        let earlier = [state.clock.time, state.latest].into_iter();
+        let time = earlier.filter(|time| is_plausible(*time, now_us)).fold(now_us, u64::max);
+        state.clock = Stamp { time, writer };
+        let heard = state.heard();
+        state.observe(heard);
+        state.reported = 0;
         state.written = state.clock.time;
         state.started.clear();
         state.is_writer_used = false;
         state.term_start = state.clock.time;
+    }
+
+    /// Returns whether the system clock was set back so far that a new term would have an earlier clock than this one.
+    pub fn is_ahead_of(&self, now_us: u64) -> bool {
+        let state = self.state.lock();
+        !is_plausible(state.clock.time.saturating_sub(CLOCK_DIFFERENCE_US_MAX), now_us)
+            && is_plausible(state.heard(), now_us)
     }
 
     /// Returns whether some key includes a write of the current writer.
@@ -206,7 +241,8 @@ impl Journal {
             transaction.started = Some(stamp.time);
             state.started.push(stamp.time);
         }
-        Origin { stamp, continues: !transaction.is_empty(), context }
+        let is_split = std::mem::take(&mut transaction.is_split);
+        Origin { stamp, continues: !transaction.is_empty() && !is_split, context }
     }
 
     /// Appends `transaction` to the backlog, and empties it. Returns whether the sending thread must be woken.
@@ -224,11 +260,13 @@ impl Journal {
         self.state.lock().end(transaction);
     }
 
-    /// Appends an operation of this node's primary.
-    pub fn replay(&self, writer: u32, entry: &[u8]) {
+    /// Appends operations of this node's primary.
+    pub fn replay(&self, operations: &[u8]) {
         let mut state = self.state.lock();
-        state.add_writer(writer);
-        state.append(entry);
+        if let Some(first) = entries(operations).next() {
+            state.add_writer(first.header.stamp.writer);
+        }
+        state.append(operations);
     }
 
     /// Records that the keys of `slot` include the write `stamp`, for which the backlog has no operation.
@@ -272,9 +310,11 @@ impl Journal {
         self.state.lock().tick(now_us)
     }
 
-    /// Makes all later timestamps greater than `time`.
-    pub(crate) fn observe(&self, time: u64) {
-        self.state.lock().observe(time);
+    /// Makes all later timestamps greater than `time`, unless that is far ahead of the Unix time `now_us`.
+    pub(crate) fn observe(&self, time: u64, now_us: u64) {
+        if is_plausible(time, now_us) {
+            self.state.lock().observe(time);
+        }
     }
 
     /// Returns the current writer.
@@ -294,7 +334,8 @@ impl Journal {
 
     /// Returns the time up to which the marks have to advance.
     pub(crate) fn latest(&self) -> u64 {
-        self.state.lock().latest
+        let state = self.state.lock();
+        state.latest.min(state.clock.time)
     }
 
     /// Returns [`Update::stable`] and [`Update::is_hidden`] of the last update.

@@ -11,6 +11,7 @@ pub mod codec;
 pub mod counter;
 pub mod element;
 pub mod entry;
+pub mod history;
 pub mod journal;
 pub mod key;
 pub mod marks;
@@ -36,7 +37,7 @@ pub use resolve::parse_float;
 pub use site::Site;
 pub use slot_map::SlotMap;
 pub use stamp::Stamp;
-pub use store::{Key, Store, Unavailable};
+pub use store::{Key, RecordForm, Store, Unavailable};
 pub use write::Write;
 
 /// The maximum number of regions.

@@ -64,11 +64,12 @@ impl Marks {
         }
     }
 
-    /// Returns the marks of `keys` keys that exist at `time` without records. The lineage starts with the magnitude of
+    /// Returns the marks of `keys` keys that exist without records. The lineage starts with the magnitude of
     /// `keys`, so that of two such regions, the one with fewer keys needs records for those that only it has.
-    pub fn adopted(random: u64, keys: u64, time: u64) -> Marks {
+    pub fn adopted(random: u64, keys: u64) -> Marks {
         let marks = Marks::new(u64::from(keys.leading_zeros()) << 56 | random >> 8);
-        if keys == 0 { marks } else { marks.at(time) }
+        // Any time above 0 makes them stable. That of a wrong clock could never be taken back.
+        if keys == 0 { marks } else { marks.at(1) }
     }
 
     /// Returns the marks of a region that has exactly the writes up to `time`, without records.
@@ -163,6 +164,8 @@ impl Progress {
         let order = |marks: &Marks| (marks.heard == 0, marks.lineage);
         if self.marks.stable == 0 && order(peer) < order(&self.marks) {
             self.marks.lineage = peer.lineage;
+            // Otherwise a lower lineage that nobody has heard of would replace it again.
+            self.marks.heard = self.marks.heard.max(peer.heard.min(1));
         }
     }
 

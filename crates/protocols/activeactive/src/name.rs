@@ -5,6 +5,9 @@
 use crate::codec::{Codec, Malformed, put_bytes, take_bytes};
 use smallvec::SmallVec;
 
+/// The length up to which a name needs no allocation. It includes the IDs of stream entries.
+const INLINE_BYTES: usize = 24;
+
 /// The type of a key. If two regions concurrently create a key with different types, the greater type wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -23,6 +26,9 @@ pub enum Kind {
     /// A stream.
     Stream,
 }
+
+/// The tags of the elements that can have a [`Tag::MemberExpiry`].
+pub const MEMBER_TAGS: [Tag; 3] = [Tag::Field, Tag::Member, Tag::Score];
 
 /// The kind of an element. Merges write elements in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,33 +102,62 @@ impl Tag {
         matches!(self, Tag::Deletions | Tag::JsonRoot | Tag::JsonMember)
     }
 
+    /// Returns whether commands can [edit](crate::Edit) the value in place.
+    pub fn is_editable(self) -> bool {
+        matches!(self, Tag::String | Tag::Whole)
+    }
+
     /// Returns whether the element is a field or member, which can have its own expiry.
     pub fn is_member(self) -> bool {
         matches!(self, Tag::Field | Tag::Member | Tag::Score)
     }
 
+    /// Returns whether the element is the expiry of a key or of a member.
+    pub fn is_expiry(self) -> bool {
+        matches!(self, Tag::Expiry | Tag::MemberExpiry)
+    }
+
     /// Returns the name with this tag and `suffix`.
+    #[inline]
     pub fn with(self, suffix: &[u8]) -> Name {
-        let mut bytes = SmallVec::with_capacity(1 + suffix.len());
-        bytes.push(self as u8);
-        bytes.extend_from_slice(suffix);
-        Name(bytes)
+        let mut inline = [self as u8; INLINE_BYTES];
+        let Some(rest) = inline.get_mut(1..=suffix.len()) else {
+            return Name(SmallVec::from_vec([&[self as u8], suffix].concat()));
+        };
+        rest.copy_from_slice(suffix);
+        Name(SmallVec::from_buf_and_len(inline, 1 + suffix.len()))
     }
 
     /// Returns the name of the only element with this tag.
     #[inline]
     pub fn name(self) -> Name {
-        Name(SmallVec::from_buf_and_len([self as u8; 16], 1))
+        Name(SmallVec::from_buf_and_len([self as u8; INLINE_BYTES], 1))
     }
 }
 
 /// The name of an element.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Name(SmallVec<[u8; 16]>);
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name(SmallVec<[u8; INLINE_BYTES]>);
+
+/// The derived implementation copies byte by byte.
+impl Clone for Name {
+    #[inline]
+    fn clone(&self) -> Name {
+        Name(SmallVec::from_slice(&self.0))
+    }
+}
 
 impl Name {
     /// Parses the result of [`Name::as_bytes`].
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Option<Name> {
+        let (tag, suffix) = Name::split(bytes)?;
+        Some(if suffix.is_empty() { tag.name() } else { tag.with(suffix) })
+    }
+
+    /// Returns the tag and the suffix of an encoded name, if it is valid.
+    #[inline]
+    pub fn split(bytes: &[u8]) -> Option<(Tag, &[u8])> {
         let (tag, suffix) = bytes.split_first()?;
         let tag = *TAGS.get(usize::from(*tag))?;
         let is_valid = match tag {
@@ -135,7 +170,7 @@ impl Name {
             Tag::Entry => suffix.len() == 16,
             _ => true,
         };
-        is_valid.then(|| if suffix.is_empty() { tag.name() } else { tag.with(suffix) })
+        is_valid.then_some((tag, suffix))
     }
 
     /// Returns the tag.
@@ -163,6 +198,7 @@ impl Codec for Name {
         put_bytes(out, &self.0);
     }
 
+    #[inline]
     fn take(input: &mut &[u8]) -> Result<Name, Malformed> {
         Name::parse(take_bytes(input)?).ok_or(Malformed)
     }

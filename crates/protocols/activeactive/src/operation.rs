@@ -7,11 +7,11 @@
 use crate::codec::{Codec, Malformed, put_bytes, put_optional, take_bytes, take_optional};
 use crate::codec_of_fields;
 use crate::counter::{Run, Runs};
-use crate::element::{Condition, Rank};
+use crate::element::{Condition, Quality, Rank};
 use crate::entry::{Entry, EntryKind, Header};
-use crate::name::Name;
+use crate::name::{Name, Tag};
 use crate::stamp::{Coverage, Stamp, Version};
-use smallvec::SmallVec;
+use std::borrow::Cow;
 
 /// A key in a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,6 +117,13 @@ pub struct Reset<'a> {
     pub runs: Runs,
 }
 
+impl Reset<'_> {
+    /// Returns whether the reset replaces exactly what its context covers.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.condition == Condition::Always && self.superseded.is_empty() && self.runs.is_empty()
+    }
+}
+
 /// A modification of a value in place, which other regions repeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Edit {
@@ -164,21 +171,33 @@ pub enum Change<'a> {
         /// The value, once the writer has seen a proposal with a lower rank.
         value: Option<&'a [u8]>,
     },
-    /// Requests an assignment of the value from any region that has one.
+    /// Requests an assignment of the value from any region that has one. For an expiry, it requests the key or member
+    /// from a region that has extended it, in which the removals that follow do not apply.
     Request,
+    /// The expiry of the key or member that the operation writes to. A region that has deleted it restores that expiry.
+    ObservedExpiry(&'a [u8]),
+    /// Removes all elements of all keys in the operation's slot and database. The operation has an empty key.
+    Flush,
 }
 
 impl<'a> Change<'a> {
+    /// Appends a [plain](Reset::is_plain) reset of the element `name`, without the cost of building it.
+    #[inline]
+    pub(crate) fn put_plain(name: &Name, value: Option<&[u8]>, out: &mut Vec<u8>) {
+        name.put(out);
+        out.push(0);
+        put_optional(out, value);
+    }
+
     /// Appends the change of the element `name` to the body of an operation.
+    #[inline]
     pub(crate) fn put(&self, name: &Name, out: &mut Vec<u8>) {
         name.put(out);
         match self {
-            Change::Reset(Reset { value, condition, superseded, runs }) => {
-                let is_plain =
-                    *condition == Condition::Always && superseded.is_empty() && runs.is_empty();
-                out.push(u8::from(!is_plain));
+            Change::Reset(reset @ Reset { value, condition, superseded, runs }) => {
+                out.push(u8::from(!reset.is_plain()));
                 put_optional(out, *value);
-                if !is_plain {
+                if !reset.is_plain() {
                     condition.put(out);
                     superseded.put(out);
                     runs.put(out);
@@ -203,10 +222,17 @@ impl<'a> Change<'a> {
                 put_optional(out, *value);
             }
             Change::Request => out.push(6),
+            // Protocol version 2 ignores the proposal of an expiry.
+            Change::ObservedExpiry(at) => {
+                (4_u8, ((Quality::Incomplete, 0_u32), 0_u64)).put(out);
+                put_optional(out, Some(at));
+            }
+            Change::Flush => out.push(7),
         }
     }
 
-    fn take(input: &mut &'a [u8]) -> Result<Change<'a>, Malformed> {
+    #[inline]
+    fn take(tag: Tag, input: &mut &'a [u8]) -> Result<Change<'a>, Malformed> {
         Ok(match u8::take(input)? {
             0 => Change::Reset(Reset { value: take_optional(input)?, ..Reset::default() }),
             1 => Change::Reset(Reset {
@@ -221,6 +247,10 @@ impl<'a> Change<'a> {
                 after: take_bytes(input)?,
             },
             3 => Change::Edit(Box::new(Codec::take(input)?)),
+            4 if tag.is_expiry() => {
+                <(Rank, u64)>::take(input)?;
+                Change::ObservedExpiry(take_optional(input)?.ok_or(Malformed)?)
+            }
             4 => Change::Proposal {
                 rank: Codec::take(input)?,
                 digest: Codec::take(input)?,
@@ -228,10 +258,14 @@ impl<'a> Change<'a> {
             },
             5 => Change::Set { value: take_bytes(input)?, expiry: take_optional(input)? },
             6 => Change::Request,
+            7 => Change::Flush,
             _ => return Err(Malformed),
         })
     }
 }
+
+/// The change of an element.
+pub type NamedChange<'a> = (Name, Change<'a>);
 
 /// A decoded operation.
 #[derive(Clone, Debug, PartialEq)]
@@ -240,11 +274,53 @@ pub struct Operation<'a> {
     pub id: KeyId<'a>,
     /// The timestamp and the context.
     pub origin: Origin,
-    /// The changes, in order.
-    pub changes: SmallVec<[(Name, Change<'a>); 1]>,
+    /// The first change, which is the only one in most operations.
+    pub(crate) first: Option<NamedChange<'a>>,
+    /// The other changes, which are valid. They are decoded one at a time, because a large key has millions.
+    rest: &'a [u8],
+}
+
+#[inline]
+fn take_change<'a>(input: &mut &'a [u8]) -> Result<NamedChange<'a>, Malformed> {
+    let name = Name::take(input)?;
+    let change = Change::take(name.tag(), input)?;
+    Ok((name, change))
 }
 
 impl<'a> Operation<'a> {
+    /// Returns the operation with the encoded `changes`.
+    pub(crate) fn new(
+        id: KeyId<'a>,
+        origin: Origin,
+        mut changes: &'a [u8],
+    ) -> Result<Operation<'a>, Malformed> {
+        let first = (!changes.is_empty()).then(|| take_change(&mut changes)).transpose()?;
+        let rest = changes;
+        while !changes.is_empty() {
+            let (tag, _) = Name::split(take_bytes(&mut changes)?).ok_or(Malformed)?;
+            Change::take(tag, &mut changes)?;
+        }
+        Ok(Operation { id, origin, first, rest })
+    }
+
+    /// Returns the operation that deletes the key `id` in the same circumstances as this one.
+    pub(crate) fn deletion_of<'k>(&self, id: KeyId<'k>) -> Operation<'k> {
+        let first = Some((Tag::Deletions.name(), Change::Reset(Reset::default())));
+        Operation { id, origin: self.origin.clone(), first, rest: &[] }
+    }
+
+    /// Iterates over the changes, in order.
+    pub fn changes(&self) -> impl Iterator<Item = Cow<'_, NamedChange<'a>>> {
+        let mut rest = self.rest;
+        let later = std::iter::from_fn(move || take_change(&mut rest).ok());
+        self.first.iter().map(Cow::Borrowed).chain(later.map(Cow::Owned))
+    }
+
+    /// Returns the only change, if there is exactly one.
+    pub(crate) fn only_change(&self) -> Option<&Change<'a>> {
+        self.first.as_ref().filter(|_| self.rest.is_empty()).map(|(_, change)| change)
+    }
+
     /// Appends the entry of an operation whose changes `put_changes` writes.
     pub(crate) fn put(
         id: KeyId<'_>,
@@ -260,10 +336,14 @@ impl<'a> Operation<'a> {
         });
     }
 
-    /// Appends the entry.
-    pub fn encode(&self, out: &mut Vec<u8>) {
+    /// Appends the entry, with the changes that `map` returns for those of the operation.
+    pub fn encode(&self, out: &mut Vec<u8>, map: impl Fn(Change<'a>) -> Option<Change<'a>>) {
         Operation::put(self.id, &self.origin, out, |out| {
-            self.changes.iter().for_each(|(name, change)| change.put(name, out));
+            for (name, change) in self.changes().map(Cow::into_owned) {
+                if let Some(change) = map(change) {
+                    change.put(&name, out);
+                }
+            }
         });
     }
 
@@ -274,11 +354,12 @@ impl<'a> Operation<'a> {
     pub fn decode(entry: &Entry<'a>) -> Result<Operation<'a>, Malformed> {
         let (Header { continues, slot, stamp, .. }, mut body) = (entry.header, entry.body);
         let id = KeyId::take(slot, &mut body)?;
-        let (origin, mut changes) =
-            (Origin::take_context(stamp, continues, &mut body)?, SmallVec::new());
-        while !body.is_empty() {
-            changes.push((Name::take(&mut body)?, Change::take(&mut body)?));
-        }
-        Ok(Operation { id, origin, changes })
+        let origin = Origin::take_context(stamp, continues, &mut body)?;
+        Operation::new(id, origin, body)
+    }
+
+    /// Returns whether the operation is a [flush](Change::Flush).
+    pub(crate) fn is_flush(&self) -> bool {
+        self.only_change() == Some(&Change::Flush)
     }
 }

@@ -11,9 +11,13 @@
 //!                             | 5 origin (name write)*
 //!                             | 6 timestamp
 //!                             | 7 assignment
+//!                             | 8 command
+//!                             | 9
+//!                             | 10
+//!                             | 11 entries
 //! ```
 
-use crate::codec::{Codec, Malformed, put_bytes, put_optional, take_optional};
+use crate::codec::{Codec, Malformed, put_bytes, put_optional, take_bytes, take_optional};
 use crate::operation::Origin;
 use crate::{Assignment, Name, Stamp, Write};
 
@@ -36,6 +40,14 @@ pub enum Step<'a> {
     Seen(Stamp),
     /// Replaces all records.
     SetAssignment(Assignment),
+    /// Appends a command to the [history](crate::history).
+    ExtendHistory(&'a [u8]),
+    /// Replaces the history with a record for each element.
+    ExpandHistory,
+    /// Removes all records.
+    ClearRecords,
+    /// Appends local operations that name no key to the backlog.
+    Operations(&'a [u8]),
 }
 
 impl Step<'_> {
@@ -70,6 +82,16 @@ impl Step<'_> {
             Step::SetAssignment(assignment) => {
                 out.push(7);
                 out.extend_from_slice(&assignment.to_bytes());
+            }
+            Step::ExtendHistory(command) => {
+                out.push(8);
+                put_bytes(out, command);
+            }
+            Step::ExpandHistory => out.push(9),
+            Step::ClearRecords => out.push(10),
+            Step::Operations(entries) => {
+                out.push(11);
+                put_bytes(out, entries);
             }
         }
     }
@@ -110,6 +132,10 @@ pub fn read(
                     input.split_off(..Assignment::BYTES).and_then(Assignment::from_bytes);
                 visit(Step::SetAssignment(assignment.ok_or(Malformed)?))?;
             }
+            8 => visit(Step::ExtendHistory(take_bytes(input)?))?,
+            9 => visit(Step::ExpandHistory)?,
+            10 => visit(Step::ClearRecords)?,
+            11 => visit(Step::Operations(take_bytes(input)?))?,
             _ => return Err(Malformed),
         }
     }

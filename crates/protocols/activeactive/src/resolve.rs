@@ -13,7 +13,7 @@ const SPARSE_BYTES_MAX: usize = 3_000;
 
 /// Returns whether `value` stands for the absence of an expiry.
 pub(crate) fn is_never(tag: Tag, value: &[u8]) -> bool {
-    matches!(tag, Tag::Expiry | Tag::MemberExpiry) && value == NEVER
+    tag.is_expiry() && value == NEVER
 }
 
 /// Returns the visible value of an [expanded](Element::expand) element, and whether it disregards a concurrent write.

@@ -6,11 +6,14 @@
 mod inbound;
 mod merge;
 mod outbound;
+mod repetition;
+mod rivals;
 mod scan;
 mod sync;
 
 pub use inbound::Rejection;
 pub use outbound::SessionStatus;
+pub use rivals::Credentials;
 
 use crate::backlog::{Position, Space};
 use crate::journal::{Journal, Update};
@@ -20,7 +23,7 @@ use crate::slot_map::SlotMap;
 use crate::store::{Store, Unavailable};
 use inbound::{DirectWriter, Inbound};
 use outbound::Outbound;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use sync::FullSync;
 
@@ -45,7 +48,15 @@ pub struct Now {
 pub struct Site {
     journal: Arc<Journal>,
     writer: u32,
+    /// The earlier writers of this region.
+    predecessors: Vec<u32>,
     peers: usize,
+    /// A hash of each peer's name, if the regions have names.
+    pub names: Vec<u64>,
+    /// The `complete` time that every replica has stored. No region deletes a later record, so a promoted replica is not stale.
+    pub replicated: u64,
+    /// The monotonic time until which two primaries claim the same slots of another region.
+    contested_until_us: u64,
     /// A hash of the names of all regions. Reports count only if they have the same one.
     pub members: u64,
     /// The space that the backlog may take.
@@ -63,13 +74,21 @@ pub struct Site {
     outbound: BTreeMap<u64, Outbound>,
     /// For each region, the monotonic time since which it has needed operations that the backlog does not have.
     gaps: BTreeMap<usize, u64>,
+    /// The writers of the primaries that need a full sync, because their release cannot apply an operation of the backlog.
+    outdated: BTreeSet<u32>,
+    /// The regions whose last session had protocol version 2.
+    old_peers: BTreeSet<usize>,
     inbound: BTreeMap<u64, Inbound>,
     /// The primaries that are sending their backlog, by writer.
     direct: BTreeMap<u32, DirectWriter>,
+    /// The keys of `direct`.
+    senders: Vec<u32>,
     /// The full syncs that have been received, but not applied yet.
     staged: VecDeque<FullSync>,
     /// The senders of the full syncs that have been applied since the last call of [`Site::take_finished_syncs`].
     finished_syncs: Vec<usize>,
+    /// A full sync has undone a client's deletion since the last call of [`Site::take_has_undone`].
+    has_undone: bool,
 }
 
 impl Site {
@@ -85,8 +104,12 @@ impl Site {
                 .marks()
                 .zip(slots, |marks, is_own| is_own.then(|| Progress::new(*marks))),
             writer: journal.writer(),
+            predecessors: journal.writers().0,
             journal,
             peers,
+            names: Vec::new(),
+            replicated: u64::MAX,
+            contested_until_us: 0,
             members: 0,
             limits: Space { memory: u64::MAX, disk: 0 },
             batch_entries: 16,
@@ -95,10 +118,14 @@ impl Site {
             samples: (0, 0, 0),
             outbound: BTreeMap::new(),
             gaps: BTreeMap::new(),
+            outdated: BTreeSet::new(),
+            old_peers: BTreeSet::new(),
             inbound: BTreeMap::new(),
             direct: BTreeMap::new(),
+            senders: Vec::new(),
             staged: VecDeque::new(),
             finished_syncs: Vec::new(),
+            has_undone: false,
         }
     }
 
@@ -117,10 +144,13 @@ impl Site {
             return Ok(());
         }
         let (_, committed) = self.journal.watermark(now.wall_us);
+        let settled = self.samples.0.min(self.confirmable(now));
+        let mut has_confirmed = false;
         let advanced = self.progress.map(|own| {
             own.map(|mut own| {
                 let before = own.marks;
-                own.advance(self.peers, latest, self.samples.0);
+                own.advance(self.peers, latest, settled);
+                has_confirmed |= own.marks.stable > before.stable;
                 if is_alone {
                     own.advance_alone(self.samples.0.min(committed), self.writer);
                 }
@@ -128,7 +158,11 @@ impl Site {
                 own
             })
         });
-        self.set_progress(store, advanced, Update::default())
+        let mut update = Update::default();
+        if has_confirmed {
+            update.members = self.journal.member_changes(&self.names);
+        }
+        self.set_progress(store, advanced, update)
     }
 
     /// Frees the confirmed part of the backlog, and moves the rest to disk if necessary. Returns whether it had to drop
@@ -140,11 +174,25 @@ impl Site {
         self.journal.trim(store, limits, needed) && self.peers > 0
     }
 
-    /// Returns the Unix time in microseconds up to which all regions have delivered their writes. A key that expired
-    /// before then can no longer have been given a later expiry.
-    pub fn horizon_us(&self) -> u64 {
-        let reports = self.progress.present().flat_map(|own| &own.reports[..self.peers]);
-        reports.map(|report| report.map_or(0, |report| report.wall_us)).min().unwrap_or(u64::MAX)
+    /// Returns the Unix time in microseconds up to which the regions that are sending have delivered their writes. A key that
+    /// expired before then can have a later expiry only in an absent region, which then [restores it](crate::key).
+    /// One with protocol version 2 cannot do that, so it is awaited.
+    pub fn horizon_us(&self, now: Now) -> u64 {
+        if !self.old_peers.is_empty() {
+            return self.complete();
+        }
+        let delivered = self.running_sessions(now).filter_map(|session| {
+            let own = self.progress.within(&session.slots);
+            let walls =
+                own.present().map(|own| own.reports[session.peer].map_or(0, |one| one.wall_us));
+            walls.min()
+        });
+        delivered.min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the time up to which this node has all writes in all its slots.
+    pub fn complete(&self) -> u64 {
+        self.progress.present().map(|own| own.marks.complete).min().unwrap_or(0)
     }
 
     /// Returns the time up to which `peer` has acknowledged the local writes of all slots.
@@ -160,6 +208,11 @@ impl Site {
     /// Returns the regions whose full syncs have been applied since the last call.
     pub fn take_finished_syncs(&mut self) -> Vec<usize> {
         std::mem::take(&mut self.finished_syncs)
+    }
+
+    /// Returns whether a full sync has undone a client's deletion since the last call.
+    pub fn take_has_undone(&mut self) -> bool {
+        std::mem::take(&mut self.has_undone)
     }
 
     /// Returns whether a full sync has changed some slots, and has not finished.

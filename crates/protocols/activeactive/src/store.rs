@@ -8,6 +8,30 @@ use crate::operation::{KeyId, OwnedKeyId};
 use crate::stamp::Stamp;
 use crate::write::Write;
 
+/// An element and its value, or `None` if it is removed.
+pub type NewValue<'a> = (Name, Option<&'a [u8]>);
+
+/// The callback of [`Key::read_assigned`].
+pub type WriteVisitor<'a> = dyn FnMut(&Name, &Write, Option<&[u8]>) + 'a;
+
+/// How the records of a key are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordForm {
+    /// The key has no records.
+    Empty,
+    /// As a [history](crate::history).
+    History {
+        /// The timestamp of its first command.
+        first: Stamp,
+        /// That of its last command.
+        last: Stamp,
+        /// The number of its commands.
+        commands: usize,
+    },
+    /// One for each element, or as an [`Assignment`].
+    Elements,
+}
+
 /// The value and the records of one key, which is locked. Expired data is visible.
 pub trait Key {
     /// Returns the type, or `None` if the key does not exist.
@@ -16,8 +40,34 @@ pub trait Key {
     /// Returns the value of an element.
     fn get(&self, name: &Name) -> Option<Vec<u8>>;
 
+    /// Calls `visit` with the value of an element, and returns whether there is one.
+    fn read(&self, name: &Name, visit: &mut dyn FnMut(&[u8])) -> bool {
+        self.get(name).map(|value| visit(&value)).is_some()
+    }
+
+    /// Calls `visit` with each of `writes`, and with the value of its element if it is an assignment.
+    fn read_assigned(&self, writes: &[(Name, Write)], visit: &mut WriteVisitor<'_>) {
+        for (name, write) in writes {
+            visit(
+                name,
+                write,
+                (*write == Write::Assign).then(|| self.get(name)).flatten().as_deref(),
+            );
+        }
+    }
+
+    /// Returns the number of fields, members, list elements or stream entries. Takes O(1).
+    fn size(&self) -> usize;
+
+    /// Calls `visit` with each element. Those of a list or stream are in their order.
+    fn each_element(&self, visit: &mut dyn FnMut(&Name, &[u8]));
+
     /// Returns all elements.
-    fn elements(&self) -> Vec<(Name, Vec<u8>)>;
+    fn elements(&self) -> Vec<(Name, Vec<u8>)> {
+        let mut elements = Vec::new();
+        self.each_element(&mut |name, value| elements.push((name.clone(), value.to_vec())));
+        elements
+    }
 
     /// Sets or removes an element. Setting one creates the key, unless the element has no [kind](crate::Tag::kind):
     /// then it is ignored if the key or member does not exist. Removing the last element deletes the key.
@@ -25,20 +75,46 @@ pub trait Key {
     /// The ID of a group can be followed by one byte, and by the IDs of the entries up to it that the group has not read.
     fn set(&mut self, name: &Name, value: Option<&[u8]>);
 
+    /// Like [`Key::set`] for each of `elements`.
+    fn set_all(&mut self, elements: &[NewValue<'_>]) {
+        for (name, value) in elements {
+            self.set(name, *value);
+        }
+    }
+
     /// Deletes the value, but not the records.
     fn delete(&mut self);
 
-    /// Returns the record of an element.
+    /// Returns the record of an element. With a history, this takes as long as [`Key::each_record`].
     fn record(&self, name: &Name) -> Option<Vec<u8>>;
 
+    /// Calls `visit` with each record.
+    fn each_record(&self, visit: &mut dyn FnMut(&Name, &[u8]));
+
     /// Returns the names of all records.
-    fn record_names(&self) -> Vec<Name>;
+    fn record_names(&self) -> Vec<Name> {
+        let mut names = Vec::new();
+        self.each_record(&mut |name, _| names.push(name.clone()));
+        names
+    }
 
     /// Sets or removes the record of an element.
     fn set_record(&mut self, name: &Name, record: Option<&[u8]>);
 
-    /// Replaces the records with `assignment` if there are none, or only those of one that `is_observed` accepts. Returns
-    /// whether it has.
+    /// Removes all records.
+    fn clear_records(&mut self);
+
+    /// Returns how the records are stored.
+    fn record_form(&self) -> RecordForm;
+
+    /// Appends a [command](crate::history::Command) to the history, unless it is empty.
+    fn extend_history(&mut self, command: &[u8]);
+
+    /// Replaces the history, if there is one, with a record for each element.
+    fn expand_history(&mut self);
+
+    /// Replaces the records with `assignment` if there are none, or if `is_observed` accepts the last write of an earlier
+    /// one or of a history. Returns whether it has.
     fn replace_records(
         &mut self,
         assignment: Assignment,

@@ -33,7 +33,8 @@ pub enum Write {
     ProposeDigest,
     /// A disputed value is proposed to the other regions.
     ProposeValue,
-    /// The value is absent, although other regions may have one that their edits have created or retained.
+    /// The value is absent, although other regions may have one that their edits have created or retained. For an expiry,
+    /// its key or member has [lapsed](crate::key), and the writes that follow remove it.
     Request,
 }
 

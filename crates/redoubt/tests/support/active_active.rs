@@ -34,6 +34,14 @@ pub fn run(server: &Server, line: &str) -> String {
     reply
 }
 
+/// Runs commands that are separated by semicolons.
+#[track_caller]
+pub fn run_all(server: &Server, lines: &str) {
+    for line in lines.split("; ") {
+        assert!(!run(server, line).starts_with("ERR"), "{line}");
+    }
+}
+
 #[track_caller]
 pub fn expect(server: &Server, line: &str, expected: &str) {
     assert_eq!(run(server, line), expected, "{line}");

@@ -1,11 +1,13 @@
 //! Active-active replication between real servers. A partition is a period in which a region lists no reachable peers.
 
+mod absence;
 mod backlog;
 mod backups;
 mod conflicts;
 mod declarations;
 mod definitions;
 mod eviction;
+mod failovers;
 mod keydb;
 mod random_conflicts;
 mod refusals;
@@ -13,8 +15,8 @@ mod restarts;
 mod topologies;
 
 use crate::support::active_active::{
-    NAMES, expect, partition, regions, run, shown, start, start_in, synchronize, synchronize_fully,
-    wait_for,
+    NAMES, expect, partition, regions, run, run_all, shown, start, start_in, synchronize,
+    synchronize_fully, wait_for,
 };
 use crate::support::server::{Process, Server};
 use std::process::Stdio;
@@ -92,27 +94,6 @@ fn existing_keys_of_a_new_region_count_as_its_writes() {
 }
 
 #[test]
-fn an_expired_key_stays_until_the_other_region_could_have_extended_it() {
-    let servers = regions(2);
-    run(&servers[0], "mset extended 1 expired 1");
-    synchronize_fully(&servers);
-    partition(&servers);
-    // The first region waits for a peer that does not list it.
-    servers[0].connect().set("region-peers", &format!("b=127.0.0.1:{}", servers[1].port));
-    wait_for(&servers[0], "info region", "does not list");
-    for line in ["pexpire extended 50", "pexpire expired 50"] {
-        run(&servers[0], line);
-    }
-    run(&servers[1], "expire extended 1000");
-    wait_for(&servers[0], "mget extended expired", "nil nil");
-    synchronize_fully(&servers);
-    for server in &servers {
-        expect(server, "get extended", "1");
-        wait_for(server, "dbsize", "1");
-    }
-}
-
-#[test]
 fn flushes_and_evictions_delete_in_every_region() {
     let servers = regions(2);
     run(&servers[0], "incrby count 5");
@@ -126,6 +107,73 @@ fn flushes_and_evictions_delete_in_every_region() {
     expect(&servers[1], "get count", "1");
     run(&servers[0], "config set maxmemory-policy allkeys-random maxmemory 1");
     wait_for(&servers[1], "dbsize", "0");
+}
+
+#[test]
+fn a_flush_removes_what_its_region_has_seen_and_outlasts_a_failover() {
+    let mut servers = regions(2);
+    let replica = start("a", &["--replicaof", "127.0.0.1", &servers[0].port.to_string()]);
+    servers[0].connect().fill(2_000);
+    run_all(&servers[0], "rpush list a; hset hash old 1; incrby count 5");
+    let mut other = servers[0].connect();
+    other.call(&["select", "1"]);
+    other.call(&["set", "spared", "1"]);
+    synchronize_fully(&servers);
+    partition(&servers);
+    run_all(&servers[1], "rpush list b; hset hash new 1; incr count; set own 1");
+    run_all(&servers[0], "sadd recent a; flushdb; set later 1");
+    wait_for(&replica, "get later", "1");
+    servers[0] = replica;
+    expect(&servers[0], "replicaof no one", "OK");
+    synchronize_fully(&servers);
+    for server in &servers {
+        expect(server, "dbsize", "5");
+        expect(server, "mget count own later", "1 1 1");
+        expect(server, "lrange list 0 -1", "b");
+        expect(server, "hkeys hash", "new");
+        assert!(run(server, "info keyspace").contains("db1:keys=1,"));
+        assert_eq!(server.info("region_full_syncs"), 0);
+    }
+}
+
+#[test]
+fn large_keys_are_renamed_and_deleted_next_to_concurrent_writes() {
+    let servers = regions(2);
+    let replica = start("b", &["--replicaof", "127.0.0.1", &servers[1].port.to_string()]);
+    let fill = "for i = 1, 3000 do redis.call('rpush', 'list', i) redis.call('xadd', 'stream', i, 'f', i) \
+        redis.call('hset', 'hash', i, i) redis.call('zincrby', 'scores', i, i) end";
+    servers[0].connect().call(&["eval", fill, "0"]);
+    synchronize_fully(&servers);
+    partition(&servers);
+    run_all(
+        &servers[0],
+        "rename list list2; rename stream stream2; copy hash hash2; unlink scores",
+    );
+    run_all(&servers[1], "rpush list b; hset hash2 own 1; zincrby scores 1 7");
+    synchronize_fully(&servers);
+    wait_for(&replica, "debug digest", &run(&servers[0], "debug digest"));
+    for (line, expected) in [
+        ("lrange list 0 -1", "b"),
+        ("lrange list2 1023 1025", "1024 1025 1026"),
+        ("xrange stream2 3000 +", "3000-0 f 3000"),
+        ("hlen hash2", "3001"),
+        ("zrange scores 0 -1 withscores", "7 1"),
+    ] {
+        expect(&servers[1], line, expected);
+    }
+}
+
+#[test]
+fn a_region_that_has_run_without_its_name_does_not_double_its_lists() {
+    let mut servers = regions(2);
+    run_all(&servers[0], "rpush list a b a; lpush list c");
+    synchronize_fully(&servers);
+    expect(&servers[1], "save", "OK");
+    let plain = Server::start_in(servers.remove(1).kill(), &[]).ok().unwrap();
+    run_all(&plain, "rpush list own; save");
+    servers.push(start_in(plain.kill(), "b", &[]));
+    synchronize_fully(&servers);
+    expect(&servers[0], "sort_ro list alpha", "a a b c own");
 }
 
 #[test]

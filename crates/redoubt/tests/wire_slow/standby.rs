@@ -73,6 +73,16 @@ fn a_switchover_is_refused_unless_its_source_is_the_active_region() {
 }
 
 #[test]
+fn the_lag_behind_a_passive_source_includes_that_of_the_source() {
+    let [_berlin, paris, rome] = three_regions();
+    run("region switchover --timeout 60000", &[&paris]).unwrap();
+    rome.wait_for_info_that("standby_lag_ms", |lag| lag < 3_000);
+    drop(paris);
+    rome.wait_for_info_that("standby_lag_ms", |lag| lag > 3_000);
+    assert_eq!(rome.info("standby_link_up"), 1);
+}
+
+#[test]
 fn only_one_of_two_concurrent_switchovers_succeeds() {
     let [berlin, paris, rome] = three_regions();
     let successes = std::thread::scope(|scope| {

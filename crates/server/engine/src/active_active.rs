@@ -47,6 +47,13 @@ impl<'a> LockedKeys<'a> {
         Some(self.data.shard(index)?.0)
     }
 
+    /// Lets other regions apply the operations so far separately from the later ones. Shard `index` must be locked.
+    pub fn split_transaction(&mut self, index: u16) {
+        if let Some((_, transaction)) = self.data.shard(index) {
+            transaction.split();
+        }
+    }
+
     /// Calls `action` with a key, and adds its changes to the effects. Returns `None` if the key is not locked.
     pub fn with_key<T>(
         &mut self,

@@ -2,14 +2,19 @@
 //!
 //! Every node has one, because any replica can be promoted in a region. It stays empty unless the data comes from a region.
 
-use crate::node::Node;
-use activeactive::SlotMap;
-use activeactive::codec::Codec;
-use activeactive::journal::{Transaction, Update};
-use oplog::{Batch, Framing};
+pub(crate) mod files;
+mod spool;
 
-/// The name of the RDB field.
-pub(crate) const FIELD: &[u8] = b"redoubt-region";
+pub use spool::FileSpool;
+
+use crate::node::Node;
+use activeactive::backlog::NoSpool;
+use activeactive::codec::Codec;
+use activeactive::journal::{Image, Transaction, Update};
+use oplog::{Batch, Framing};
+use rdb::{StringRef, Writer};
+use std::io;
+use std::sync::Arc;
 
 impl Node {
     /// Appends the operations of a command that has just been logged to the journal.
@@ -49,23 +54,47 @@ impl Node {
         batch.finish(Framing::Plain);
         self.role().log().append(&batch);
     }
+}
 
-    /// Returns the journal as a snapshot stores it, if it is in use.
-    pub(crate) fn encoded_journal(&self) -> Option<Vec<u8>> {
-        Some(self.journal().export(&SlotMap::all(true))?.encode())
+/// The journal as part of a snapshot. It is empty if the journal is not in use.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SavedJournal(Option<Arc<Image>>);
+
+impl SavedJournal {
+    pub(crate) fn of(node: &Node) -> SavedJournal {
+        SavedJournal(node.journal().image().map(Arc::new))
     }
 
-    /// Replaces the journal with the result of [`Node::encoded_journal`].
-    pub(crate) fn replace_journal(&self, encoded: Option<&[u8]>) {
-        self.journal().clear();
-        match encoded.map(Update::decode) {
-            None => {}
-            Some(Ok(update)) => self.journal().update(&update),
-            Some(Err(_)) => tracing::warn!(
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub(crate) fn has_field(name: &[u8]) -> bool {
+        Image::has_field(name)
+    }
+
+    pub(crate) fn add(&mut self, name: &[u8], value: Vec<u8>, spool: Option<FileSpool<'_>>) {
+        let image = Arc::make_mut(self.0.get_or_insert_default());
+        match spool {
+            Some(mut spool) => image.add(name, value, &mut spool),
+            None => image.add(name, value, &mut NoSpool),
+        }
+    }
+
+    pub(crate) fn write<W: io::Write>(&self, writer: &mut Writer<W>) -> io::Result<()> {
+        let Some(image) = &self.0 else { return Ok(()) };
+        image.write(|name, value| writer.aux(name, StringRef::Bytes(value)))
+    }
+
+    /// Replaces the journal of `node`.
+    pub(crate) fn restore(&self, node: &Node) {
+        node.journal().clear();
+        if self.0.as_ref().is_some_and(|image| node.journal().restore(image).is_err()) {
+            tracing::warn!(
                 "Cannot read the state of active-active replication in the snapshot: it is damaged or from a newer \
                  version. In a region, the keys count as new writes"
-            ),
+            );
         }
-        self.derive_gates();
+        node.derive_gates();
     }
 }

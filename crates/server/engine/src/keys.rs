@@ -332,7 +332,12 @@ impl<'a> Keys<'a> {
     /// only skipped. Costs one check unless something in the shard expired recently.
     #[inline]
     fn end_members(&mut self, key: &[u8], kind: Kind) {
-        if !matches!(kind, Kind::Set | Kind::SortedSet) || !self.expires || self.shows_expired {
+        if !matches!(kind, Kind::Set | Kind::SortedSet) || self.shows_expired {
+            return;
+        }
+        // A change listener delays only the removal of data that lookups can skip.
+        let is_delayed = || self.node.records_changes() && self.node.removes_keys();
+        if !self.expires && !is_delayed() {
             return;
         }
         let (db, now, location) = (self.db, self.now, self.location(key));

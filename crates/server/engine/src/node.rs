@@ -16,6 +16,7 @@ use crate::definitions::SharedDefinitions;
 use crate::effects::notification::{Notification, SUBKEY_CHANNELS};
 use crate::extension_state::Modules;
 use crate::gates::{self, when};
+use crate::journal::files::SpoolState;
 use crate::memory::Memory;
 use crate::persistence::Persistence;
 use crate::persistence::saves::SaveOutcome;
@@ -29,6 +30,7 @@ use crate::telemetry::{Telemetry, access_flags};
 use activeactive::Journal;
 use base::RunId;
 use base::disk::{Disk, SystemDisk};
+use base::lock::{Mutex, Rank};
 use base::random::Random;
 use conf::{MaxmemoryPolicy, Settings, Text};
 use keyspace::DbKind;
@@ -101,6 +103,8 @@ pub struct Node {
     debug: DebugSwitches,
     services: Services,
     journal: Arc<Journal>,
+    /// The files of the journal's backlog.
+    pub(crate) spool: Mutex<SpoolState>,
     definitions: SharedDefinitions,
     /// The change listener cannot send as fast as clients write.
     is_throttled: AtomicBool,
@@ -147,6 +151,7 @@ impl Node {
             debug: DebugSwitches::default(),
             services: Services::default(),
             journal: Arc::default(),
+            spool: Mutex::new(Rank::Leaf, SpoolState::default()),
             definitions: SharedDefinitions::default(),
             is_throttled: AtomicBool::new(false),
             is_staging: false,

@@ -30,8 +30,7 @@ pub(crate) fn start_journal(node: &Node) {
 fn adopt(node: &Node) {
     node.delete_internal_databases();
     let count = node.data().key_count() as u64;
-    let marks =
-        Marks::adopted(random::system_u64(), count, node.journal().stamp(clock::unix_us()).time);
+    let marks = Marks::adopted(random::system_u64(), count);
     node.update_journal(&Update::reset(&SlotMap::all(true), marks));
     if count > 0 {
         tracing::info!("Sending {count} existing keys to the other regions in a full sync");

@@ -71,8 +71,8 @@ impl Recording for CommandChanges {
         });
     }
 
-    fn flush(&mut self, data: &mut dyn LockedData, db: Option<DbId>) {
-        recorder::flush(&mut LockedKeys::new(&self.node, data), db);
+    fn flush(&mut self, data: &mut dyn LockedData, db: Option<DbId>, is_atomic: bool) {
+        recorder::flush(&mut LockedKeys::new(&self.node, data), db, is_atomic);
     }
 
     fn finish(mut self: Box<Self>, data: &mut dyn LockedData, command: WriteCommand<'_>) {

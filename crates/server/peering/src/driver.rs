@@ -4,6 +4,7 @@
 
 mod membership;
 mod peers;
+mod replicas;
 mod requests;
 mod senders;
 
@@ -17,13 +18,16 @@ use activeactive::site::Now;
 use activeactive::{Marks, Site, SlotMap, Store, Unavailable};
 use base::{Millis, clock};
 use cluster::{Owner, Routes};
-use conf::RegionPeer;
+use conf::{MaxmemoryPolicy, RegionPeer};
 use engine::Node;
 use engine::changes::ClientAccess;
+use engine::connections::client::Class;
+use engine::memory::evict::EvictionResult;
 use engine::pipeline::Worker;
 use engine::services::PeeringStatus;
 use membership::Membership;
 use peers::{Peers, Sending};
+use replicas::Replicas;
 use requests::Deferred;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,6 +47,9 @@ const BUSY_ENTRY_US: u64 = 40;
 const SLICE_US: u64 = 2_000;
 /// The longest time for which an expired key waits for a later expiry from another region while memory is short.
 const EXPIRY_DELAY_US_MAX: u64 = 1_000_000;
+/// The interval at which disputed values are proposed, and what each record of their partitions adds to it.
+const DISPUTE_INTERVAL_US: u64 = 1_000_000;
+const DISPUTE_RECORD_US: u64 = 10;
 /// The number of events that are handled before frames are sent again.
 const EVENTS_MAX: usize = 64;
 /// The number of samples from which the lag is computed.
@@ -69,12 +76,17 @@ struct Driver<'n> {
     marked: SlotMap<bool>,
     membership: Membership,
     peers: Peers,
+    replicas: Replicas,
     deferred: VecDeque<Deferred>,
     /// The times of some local writes that not all regions have acknowledged, each with the monotonic time.
     unacknowledged: VecDeque<(u64, Millis)>,
     last_written: u64,
     /// The shards whose records are waiting for a sweep.
     unswept: Vec<u16>,
+    /// The monotonic time at which the shards with disputed values are swept next.
+    disputes_due_us: u64,
+    /// The last attempt to evict has found no key, or the policy allows none.
+    cannot_evict: bool,
     /// The backlog has dropped unconfirmed writes since it was last empty.
     has_overflowed: bool,
     counters: PeeringStatus,
@@ -141,10 +153,13 @@ impl<'n> Driver<'n> {
             marked: SlotMap::all(false),
             membership: Membership::new(service),
             peers: Peers::default(),
+            replicas: Replicas::default(),
             deferred: VecDeque::new(),
             unacknowledged: VecDeque::new(),
             last_written: 0,
             unswept: Vec::new(),
+            disputes_due_us: 0,
+            cannot_evict: false,
             has_overflowed: false,
             counters: PeeringStatus::default(),
         }
@@ -180,6 +195,7 @@ impl<'n> Driver<'n> {
         if self.store.term != term {
             (self.store.term, self.marked) = (term, SlotMap::all(false));
             self.unacknowledged.clear();
+            self.replicas = Replicas::default();
         }
         // A migration ends the service of a slot before its ownership, so a loss need not change the scope.
         self.reset_lost_slots()?;
@@ -192,6 +208,8 @@ impl<'n> Driver<'n> {
         let mut site =
             Site::new(Arc::clone(self.node.journal()), &scope.slots, scope.peers.len(), now());
         site.limits = self.store.spool.limits();
+        let names = scope.peers.iter().filter_map(|peer| peer.name.as_ref());
+        site.names = names.map(|name| values::murmur64(name.as_bytes(), 0)).collect();
         self.site = Some(site);
         self.scope = Some(scope);
         Ok(())
@@ -225,15 +243,17 @@ impl<'n> Driver<'n> {
     }
 
     fn tick(&mut self, now: Now) {
-        // Both are repeated at the next tick if the data is unavailable.
+        // These steps are repeated at the next tick if the data is unavailable.
+        self.follow_corrected_clock(now);
         let _ = self.start_site();
         if let Some(site) = &mut self.site {
             site.limits = self.store.spool.limits();
+            site.replicated = self.replicas.update(self.node, site.complete(), clock::monotonic());
             let _ = site.tick(&mut self.store, now);
             // The marks must reach the replicas before they reach other regions.
             self.node.flush_log();
         }
-        let mut horizon_us = self.site.as_ref().map_or(0, Site::horizon_us);
+        let mut horizon_us = self.site.as_ref().map_or(0, |site| site.horizon_us(now));
         if self.node.is_near_memory_limit() {
             horizon_us = horizon_us.max(now.wall_us.saturating_sub(EXPIRY_DELAY_US_MAX));
         }
@@ -241,10 +261,53 @@ impl<'n> Driver<'n> {
         if self.unswept.is_empty() {
             self.unswept = self.node.journal().due_partitions();
         }
+        if now.monotonic_us >= self.disputes_due_us {
+            let (disputed, records) = self.node.journal().disputed_partitions();
+            self.disputes_due_us =
+                now.monotonic_us + DISPUTE_INTERVAL_US + records * DISPUTE_RECORD_US;
+            self.unswept.extend(disputed);
+            self.unswept.sort_unstable();
+            self.unswept.dedup();
+        }
         self.update_access();
         self.publish();
         let is_linked = self.service.message_slot.load(Ordering::Relaxed) != u32::MAX;
         self.service.reads.send(&mut self.store.worker, is_linked, now);
+    }
+
+    /// Starts a new term if the system clock was set far back. The timestamps of one writer cannot decrease.
+    fn follow_corrected_clock(&mut self, now: Now) {
+        let node = self.node;
+        if !node.records_changes() || !node.journal().is_ahead_of(now.wall_us) {
+            return;
+        }
+        let restart = || {
+            node.start_recording();
+            Some(())
+        };
+        if self.store.worker.while_primary(true, restart).is_some() {
+            tracing::warn!(
+                "The system clock was set back; later writes to other regions have its new time"
+            );
+            self.refresh();
+        }
+    }
+
+    /// Returns whether the writes of other regions must wait until memory is freed.
+    fn is_out_of_memory(&mut self) -> bool {
+        self.cannot_evict && self.store.worker.is_full_for_listener()
+    }
+
+    /// Closes the connections of clients, so that none of them takes a later `REGION WAIT` for a confirmation of its earlier writes.
+    fn disconnect_clients(&self) {
+        tracing::warn!(
+            "The full sync has undone deletions that this server accepted while its data was stale; disconnecting its clients"
+        );
+        for client in self.node.connections().clients().all() {
+            if client.class() == Class::Normal {
+                self.node.close_client(&client);
+            }
+        }
     }
 
     fn update_access(&mut self) {
@@ -265,7 +328,14 @@ impl<'n> Driver<'n> {
         // While a node catches up otherwise, an eviction could delete a key that it has only in a stale version.
         if has_staged || !self.node.is_catching_up() {
             let until_us = clock::monotonic_us() + 20 * SLICE_US;
-            while self.store.worker.evict_for_listener() && clock::monotonic_us() < until_us {}
+            let mut result = EvictionResult::Later;
+            while result == EvictionResult::Later && clock::monotonic_us() < until_us {
+                result = self.store.worker.evict_for_listener();
+            }
+            self.cannot_evict = result == EvictionResult::None;
+        } else {
+            self.cannot_evict =
+                self.node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction;
         }
         let written = self.node.journal().written();
         let mut has_frames = false;
@@ -287,7 +357,7 @@ impl<'n> Driver<'n> {
         while clock::monotonic_us() < until_us
             && let Some(shard) = self.unswept.pop()
         {
-            self.store.sweep(shard);
+            self.store.sweep(shard, self.site.as_ref().map_or(0, |site| site.horizon_us(now)));
         }
         is_blocked || has_staged || has_frames || !self.unswept.is_empty()
     }
@@ -296,9 +366,18 @@ impl<'n> Driver<'n> {
     fn apply_staged(&mut self) -> bool {
         let until_us = clock::monotonic_us() + 10 * SLICE_US;
         loop {
+            let is_full =
+                self.site.as_ref().is_some_and(Site::has_staged) && self.is_out_of_memory();
             let Some(site) = &mut self.site else { return false };
+            if is_full {
+                // The sender reports the cause when it offers the next one.
+                site.drop_staged();
+            }
             let (result, finished) =
                 (site.apply_staged(&mut self.store, now()), site.take_finished_syncs());
+            if site.take_has_undone() {
+                self.disconnect_clients();
+            }
             for peer in &finished {
                 self.counters.full_syncs += 1;
                 tracing::info!("Finished the full sync from region {}", self.peers.label(*peer));

@@ -2,15 +2,13 @@
 
 use activeactive::codec::{Codec, Malformed};
 use activeactive::codec_of_fields;
+use activeactive::journal::CLOCK_DIFFERENCE_US_MAX;
 use activeactive::message::{Offer, Plan};
 use conf::RegionPeer;
 use keyspace::Slot;
 use std::collections::VecDeque;
 
-/// The maximum difference between the clocks of two regions.
-pub(crate) const CLOCK_DIFFERENCE_MAX_US: u64 = 60_000_000;
-
-/// The request.
+/// The request. From protocol version 3 on, it follows the sender's [credentials](activeactive::site::Credentials).
 #[derive(Clone, Debug)]
 pub(crate) struct Greeting {
     /// The sender's region. Without `region-name`, this is its run ID.
@@ -112,7 +110,7 @@ impl Greeting {
         } else if self.rules != RulesText::installed() {
             "the regions have different placement rules; create all of them with the same"
                 .to_owned()
-        } else if difference_us > CLOCK_DIFFERENCE_MAX_US {
+        } else if difference_us > CLOCK_DIFFERENCE_US_MAX {
             let direction = if self.wall_us > now_us { "ahead of" } else { "behind" };
             let seconds = difference_us / 1_000_000;
             format!(

@@ -16,7 +16,6 @@ mod link;
 mod messages;
 mod reads;
 mod service;
-mod spool;
 mod store;
 
 use base::thread::{self, OnPanic};

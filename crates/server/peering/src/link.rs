@@ -35,6 +35,8 @@ const READ_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     Greeting(Vec<u8>),
+    /// A greeting in protocol version 2, or an announcement.
+    OldGreeting(Vec<u8>),
     Frame(Vec<u8>),
     /// Fails the connection with this cause.
     Close(String),
@@ -156,7 +158,8 @@ impl LinkThread {
 fn encode(request: Outgoing, output: &mut Vec<u8>) -> io::Result<usize> {
     let (verb, option, bytes): (&[u8], &[u8], _) = match request {
         Outgoing::Close(cause) => return Err(io::Error::other(cause)),
-        Outgoing::Greeting(bytes) => (b"SYNC", b"2", bytes),
+        Outgoing::Greeting(bytes) => (b"SYNC", b"3", bytes),
+        Outgoing::OldGreeting(bytes) => (b"SYNC", b"2", bytes),
         Outgoing::Frame(bytes) if bytes.len() < COMPRESSED_BYTES_MIN => (b"FRAME", b"0", bytes),
         Outgoing::Frame(bytes) => (b"FRAME", b"1", lz4_flex::block::compress_prepend_size(&bytes)),
     };

@@ -3,16 +3,16 @@
 use crate::capture::parse_commands;
 use crate::messages;
 use crate::service::Service;
-use crate::spool::FileSpool;
 use activeactive::backlog::{Spool, Spooled};
 use activeactive::journal::Update;
 use activeactive::store::{Access, Locked};
-use activeactive::{Key, KeyId, OwnedKeyId, Store, Unavailable, Write};
+use activeactive::{Key, KeyId, OwnedKeyId, Store, Unavailable};
 use engine::Node;
 use engine::active_active::LockedKeys;
 use engine::args::OwnedRequest;
 use engine::connections::session::Session;
 use engine::data::image::logged_key;
+use engine::journal::FileSpool;
 use engine::keys::KeyLocation;
 use engine::pipeline::{ListenerKeys, Worker};
 use keyspace::{DbId, DbKind, DbOwner, Shard, Slot, StoredEntry};
@@ -41,7 +41,7 @@ impl<'n> KeyspaceStore<'n> {
     }
 
     /// Deletes the confirmed records of a shard. A primary also proposes its disputed values.
-    pub(crate) fn sweep(&mut self, index: u16) {
+    pub(crate) fn sweep(&mut self, index: u16, horizon_us: u64) {
         let node = &*self.service.node;
         let writes = node.records_changes();
         self.worker.with_listener_keys(
@@ -51,12 +51,13 @@ impl<'n> KeyspaceStore<'n> {
             |keys| {
                 keys.with_data(|data| {
                     let mut keys = LockedKeys::new(node, data);
-                    let disputed =
-                        node.sweep_records((index, keys.shard(index)?), &node.journal().marks());
-                    for (db, key, name) in disputed.into_iter().filter(|_| writes) {
-                        keys.with_key((db, &key), |key| {
-                            key.originate(&[(name, Write::ProposeDigest)]);
-                        });
+                    let disputed = node.sweep_records(
+                        (index, keys.shard(index)?),
+                        &node.journal().marks(),
+                        horizon_us,
+                    );
+                    for (db, key, proposals) in disputed.into_iter().filter(|_| writes) {
+                        keys.with_key((db, &key), |key| key.originate(&proposals));
                     }
                     Some(())
                 })

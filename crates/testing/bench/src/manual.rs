@@ -36,9 +36,11 @@ const IDLE_TIMEOUT_MS: u64 = 120_000;
 
 /// The blocks that are the tables of other tasks. They are slow or require root, so they run only if `--only` names them.
 #[rustfmt::skip]
-const TASKS: [Source; 4] = [
+const TASKS: [Source; 6] = [
     Source::Task { name: "lossless-failovers", arguments: "lossless --failovers 50", peers: &[] },
     Source::Task { name: "region-costs", arguments: "regions --only active-cost-table", peers: &[] },
+    Source::Task { name: "region-saturated", arguments: "regions --only active-cost-saturated", peers: &[] },
+    Source::Task { name: "region-large", arguments: "regions --only active-cost-large", peers: &[] },
     Source::Task { name: "false-failovers", arguments: "cluster-drill --stress 600 --busy 2", peers: &[] },
     Source::Task { name: "memory-pressure", arguments: "memory --megabytes 256 --servers 2,8,2t,8t,redis8,valkey9", peers: REDIS_AND_VALKEY },
 ];

@@ -24,7 +24,7 @@ pub struct Arguments {
     /// The binary of an earlier release, which the active-upgrade cases start from
     #[arg(long, value_name = "PATH")]
     previous: Option<PathBuf>,
-    /// The size of the active-bullmq and active-cost cases, in percent
+    /// The size of the active-absence, active-bullmq and active-cost cases, in percent
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1000))]
     scale: u64,
 }

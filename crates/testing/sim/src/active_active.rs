@@ -2,6 +2,8 @@
 //!
 //! Regions are partitioned, connections break, clocks differ by up to 5 s, slots migrate and backlogs overflow. A primary can be replaced
 //! by one with slightly older data, with much older data or with none, and can continue to run after its replacement.
+//! Without a loss of data, no deletion is undone, and a graceful restart loses no edit. One region may never return; the others
+//! must then agree, and delete what has expired.
 //! The first region never loses data. After healing, a run checks that the regions are equal, that their records are
 //! gone, and that every add and increment is present exactly if no deletion has observed it. Only a full sync can undo a
 //! deletion. A primary that waits without a timeout must serve everything that the first region had when it started,

@@ -88,6 +88,15 @@ impl Journal {
         all.filter(|(_, records)| records.is_due(state.stable)).map(|(index, _)| index).collect()
     }
 
+    /// Returns the partitions with disputed values, and the number of their records.
+    pub fn disputed_partitions(&self) -> (Vec<u16>, u64) {
+        let state = self.state.lock();
+        let disputed =
+            || (0..PARTITION_COUNT).zip(&state.partitions).filter(|(_, one)| one.has_dispute);
+        let records = disputed().map(|(_, one)| one.unconfirmed + one.permanent).sum();
+        (disputed().map(|(index, _)| index).collect(), records)
+    }
+
     /// Stores the result of a sweep of `partition`, which must still be locked.
     pub fn finish_sweep(&self, partition: u16, sweep: Sweep) {
         let mut state = self.state.lock();
@@ -102,6 +111,7 @@ impl Journal {
         if let Some(records) = self.state.lock().partitions.get_mut(usize::from(partition_of(slot)))
         {
             records.is_urgent = true;
+            records.has_dispute = true;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Violations of the journal's invariants.
+//! The journal's invariants and its clock.
 
 use super::*;
 
@@ -25,4 +25,18 @@ fn no_operation_starts_before_a_reported_time() {
     journal.state.lock().clock.time = 0;
     journal.begin(&mut Transaction::default(), 0, 50);
     journal.watermark(200);
+}
+
+#[test]
+fn a_new_term_does_not_follow_a_clock_that_was_far_ahead() {
+    const NOW_US: u64 = 1_700_000_000_000_000;
+    let journal = Journal::default();
+    journal.restart(1, NOW_US + CLOCK_DIFFERENCE_US_MAX);
+    assert!(!journal.is_ahead_of(NOW_US));
+    journal.stamp(NOW_US + 3 * CLOCK_DIFFERENCE_US_MAX);
+    assert!(journal.is_ahead_of(NOW_US));
+    journal.restart(2, NOW_US);
+    assert!(!journal.is_ahead_of(NOW_US));
+    journal.observe(NOW_US + 2 * CLOCK_DIFFERENCE_US_MAX, NOW_US);
+    assert_eq!(journal.stamp(NOW_US + 5), Stamp { time: NOW_US + 5, writer: 2 });
 }

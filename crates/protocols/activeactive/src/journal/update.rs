@@ -2,6 +2,7 @@
 
 use super::{Journal, State};
 use crate::backlog::Position;
+use crate::codec::{Codec, Malformed};
 use crate::codec_of_fields;
 use crate::entry::{EntryKind, select};
 use crate::key::Sweep;
@@ -52,9 +53,37 @@ pub struct Update {
     pub writers: VecDeque<u32>,
     /// The operations that are appended to the backlog.
     pub entries: Vec<u8>,
+    /// Hashes of the names of regions, each with whether it was a peer when the stable time last advanced.
+    pub members: VecDeque<(u64, bool)>,
 }
 
-codec_of_fields!(Update { marks, stable, is_hidden, replaced, versions, writers, entries });
+/// Format version 4 ends with the entries.
+impl Codec for Update {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.marks.put(out);
+        (self.stable, self.is_hidden).put(out);
+        self.replaced.put(out);
+        self.versions.put(out);
+        self.writers.put(out);
+        self.entries.put(out);
+        if !self.members.is_empty() {
+            self.members.put(out);
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Result<Update, Malformed> {
+        Ok(Update {
+            marks: Codec::take(input)?,
+            stable: Codec::take(input)?,
+            is_hidden: Codec::take(input)?,
+            replaced: Codec::take(input)?,
+            versions: Codec::take(input)?,
+            writers: Codec::take(input)?,
+            entries: Codec::take(input)?,
+            members: if input.is_empty() { VecDeque::new() } else { Codec::take(input)? },
+        })
+    }
+}
 
 impl Update {
     /// Returns the update that gives `slots` the same `marks` and no versions.
@@ -72,14 +101,46 @@ impl Update {
     }
 }
 
+/// Appends the operations of `chunk` that are in `slots` to `out`.
+pub(super) fn select_operations(chunk: &[u8], slots: &SlotMap<bool>, out: &mut Vec<u8>) {
+    select(chunk, out, |one| {
+        one.header.kind == EntryKind::Operation && *slots.get(one.header.slot)
+    });
+}
+
 impl State {
-    fn versions(&mut self, slots: &SlotMap<bool>) -> VecDeque<(u16, Versions)> {
+    pub(super) fn versions(&mut self, slots: &SlotMap<bool>) -> VecDeque<(u16, Versions)> {
         let unconfirmed = |slot: u16| {
             let versions =
                 self.slots.get_mut(usize::from(slot))?.pruned(self.marks.get(slot).stable);
             (!versions.seen.is_empty()).then(|| (slot, versions.clone()))
         };
         slots.slots().filter_map(unconfirmed).collect()
+    }
+
+    pub(super) fn export(&mut self, slots: &SlotMap<bool>) -> Option<Update> {
+        if self.slots.is_empty() {
+            return None;
+        }
+        let mut versions = self.versions(slots);
+        let mut entries = Vec::new();
+        match self.backlog.chunks_in_memory() {
+            Some(chunks) => chunks.for_each(|(start, chunk)| {
+                let valid = self.backlog.valid_slots(start).intersection(slots);
+                select_operations(chunk, &valid, &mut entries);
+            }),
+            None => versions.iter_mut().for_each(|(_, one)| one.missing = one.seen.clone()),
+        }
+        Some(Update {
+            marks: self.marks.map(|marks| Some(*marks)).within(slots),
+            stable: self.stable,
+            is_hidden: self.is_hidden,
+            replaced: slots.clone(),
+            versions,
+            writers: self.writers.clone().into(),
+            entries,
+            members: self.members.clone().into_iter().collect(),
+        })
     }
 
     /// Schedules a sweep of all partitions, whose records may have changed without operations.
@@ -100,7 +161,9 @@ impl Journal {
         state.marks = state.marks.zip(&update.marks, |old, new| new.unwrap_or(*old));
         (state.stable, state.is_hidden) = (update.stable, update.is_hidden);
         update.writers.iter().for_each(|writer| state.add_writer(*writer));
+        state.members.extend(update.members.iter().copied());
         let mut latest = update.marks.present().map(|marks| marks.heard).max().unwrap_or(0);
+        state.observe(latest);
         if !update.has_only_marks() {
             state.backlog.invalidate(&update.replaced);
             for slot in update.replaced.slots() {
@@ -117,7 +180,18 @@ impl Journal {
             state.recount_records();
         }
         state.latest = state.latest.max(latest);
-        state.observe(latest);
+    }
+
+    /// Returns the [members](Update::members) that change if the stable time advances with the peers `names`.
+    pub(crate) fn member_changes(&self, names: &[u64]) -> VecDeque<(u64, bool)> {
+        let members = &self.state.lock().members;
+        let all = members.keys().chain(names).map(|name| (*name, names.contains(name)));
+        all.filter(|(name, is_peer)| members.get(name) != Some(is_peer)).collect()
+    }
+
+    /// Returns whether this region has deleted records without the confirmation of the former peer `name`.
+    pub fn has_removed(&self, name: u64) -> bool {
+        self.state.lock().members.get(&name) == Some(&false)
     }
 
     /// Forgets everything but the clock.
@@ -131,30 +205,7 @@ impl Journal {
     /// Returns the update that recreates the state of `slots`, or `None` if the journal is not in use. It includes the
     /// backlog unless a part of that is on disk.
     pub fn export(&self, slots: &SlotMap<bool>) -> Option<Update> {
-        let mut state = self.state.lock();
-        if state.slots.is_empty() {
-            return None;
-        }
-        let (mut versions, mut entries) = (state.versions(slots), Vec::new());
-        match state.backlog.chunks_in_memory() {
-            Some(chunks) => chunks.for_each(|(start, chunk)| {
-                let valid = state.backlog.valid_slots(start).intersection(slots);
-                select(chunk, &mut entries, |one| {
-                    one.header.kind == EntryKind::Operation && *valid.get(one.header.slot)
-                });
-            }),
-            None => versions.iter_mut().for_each(|(_, one)| one.missing = one.seen.clone()),
-        }
-        let marks = state.marks.map(|marks| Some(*marks)).within(slots);
-        Some(Update {
-            marks,
-            stable: state.stable,
-            is_hidden: state.is_hidden,
-            replaced: slots.clone(),
-            versions,
-            writers: state.writers.clone().into(),
-            entries,
-        })
+        self.state.lock().export(slots)
     }
 
     /// Returns the versions of those `slots` that have unconfirmed writes, and the extent of the backlog at that moment.

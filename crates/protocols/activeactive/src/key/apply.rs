@@ -5,91 +5,193 @@
 
 use super::edit::{self, Cause};
 use super::editor::{Editor, Outcome, Receiver, Visible};
-use crate::assignment::Assignment;
+use super::lapse;
+use super::sequence::{self, Plain};
 use crate::counter::{self, Run};
 use crate::element::{Dot, Element, Quality};
-use crate::name::{Kind, Name, Tag};
-use crate::operation::{Change, Operation, Origin, Reset};
+use crate::name::{Name, Tag};
+use crate::operation::{Change, NamedChange, Operation, Origin, OwnedKeyId, Reset};
 use crate::resolve::{NEVER, is_never, resolve};
-use crate::store::{Key, Locked};
+use crate::slot_map::partition_of;
+use crate::store::Locked;
 use crate::write::Write;
 use std::collections::BTreeSet;
+
+/// What an operation needs to know about the earlier ones of its transaction.
+#[derive(Debug, Default)]
+pub(crate) struct Precedents {
+    cause: Cause,
+    /// The partition of the previous operation and its keys, if that was a flush. A flush has an operation for each slot.
+    listing: Option<(u16, Vec<OwnedKeyId>)>,
+}
 
 /// Applies `operation`. `advances` is set if it advances the slot's version vector, which it does not in a full sync.
 pub(crate) fn apply(
     locked: &mut dyn Locked,
     operation: &Operation<'_>,
-    receiver: Receiver,
+    receiver: Receiver<'_>,
     advances: bool,
-    cause: &mut Cause,
+    precedents: &mut Precedents,
 ) -> Outcome {
-    let (Operation { id, origin, changes }, mut outcome) = (operation, Outcome::default());
+    let Operation { id, origin, .. } = operation;
+    let mut outcome = Outcome::default();
     if !origin.continues {
-        *cause = Cause::default();
+        *precedents = Precedents::default();
     }
-    if let Some((name, Change::Edit(edit))) = changes.first() {
-        edit::Replay { id: *id, origin, name, edit, receiver }.run(locked, cause, &mut outcome);
+    let listing = precedents.listing.take();
+    if let Some((name, Change::Edit(edit))) = &operation.first {
+        let replay = edit::Replay { id: *id, origin, name, edit, receiver };
+        replay.run(locked, &mut precedents.cause, &mut outcome);
     }
-    locked.with_key(*id, &mut |key| {
-        if advances {
-            key.mark_seen(origin.stamp);
-        }
-        if let [(_, Change::Set { value, expiry })] = changes[..]
-            && set_in_sequence(key, origin, value, expiry)
-        {
-            return;
-        }
-        let mut editor = Editor::new(key, receiver, &mut outcome);
-        for (name, change) in changes {
-            match change {
-                Change::Reset(_) if name.tag() == Tag::Deletions => clear(&mut editor, origin),
-                _ if name.tag().is_marker() => {}
-                Change::Reset(reset) => self::reset(&mut editor, origin, name, reset),
-                Change::Set { value, expiry } => {
-                    for (tag, value) in
-                        [(Tag::String, *value), (Tag::Expiry, expiry.unwrap_or(NEVER))]
-                    {
-                        self::reset(
-                            &mut editor,
-                            origin,
-                            &tag.name(),
-                            &Reset { value: Some(value), ..Reset::default() },
-                        );
-                    }
-                }
-                Change::Increment { run, before, after } => {
-                    increment(&mut editor, origin, name, run, (*before, after));
-                }
-                Change::Proposal { rank, digest, value } => {
-                    edit::consider(&mut editor, origin, name, (*rank, *digest, *value));
-                }
-                Change::Request => edit::supply(&mut editor, origin, name),
-                Change::Edit(_) => editor.is_emptying = true,
+    let mut apply_to = |locked: &mut dyn Locked, operation: &Operation<'_>| {
+        locked.with_key(operation.id, &mut |key| {
+            if advances {
+                key.mark_seen(origin.stamp);
             }
+            if let Some(Change::Set { value, expiry }) = operation.only_change()
+                && sequence::set(key, origin, value, *expiry)
+            {
+                return;
+            }
+            let mut editor = Editor::new(key, receiver, &mut outcome);
+            // A history implies that the version vector covers its commands.
+            if !(advances && apply_in_sequence(&mut editor, operation)) {
+                editor.key.expand_history();
+                apply_changes(&mut editor, operation);
+            }
+            editor.finish();
+        });
+    };
+    if operation.is_flush() {
+        let partition = partition_of(id.slot);
+        let listed = listing.filter(|(listed, _)| *listed == partition).map(|(_, keys)| keys);
+        let keys = listed.unwrap_or_else(|| locked.keys(partition));
+        for key in keys.iter().filter(|key| (key.slot, key.db) == (id.slot, id.db)) {
+            apply_to(locked, &operation.deletion_of(key.borrow()));
         }
-        editor.finish();
-    });
+        // A full sync unlocks the partition between operations.
+        precedents.listing = advances.then_some((partition, keys));
+    } else {
+        apply_to(locked, operation);
+    }
     outcome
 }
 
-/// Assigns a string and its expiry if no write is concurrent with `origin`, and returns whether it has.
-fn set_in_sequence(
-    key: &mut dyn Key,
-    origin: &Origin,
-    value: &[u8],
-    expiry: Option<&[u8]>,
-) -> bool {
-    let (kind, name) = (key.kind(), Tag::Expiry.name());
-    let assignment = Assignment { stamp: origin.stamp, has_expiry: expiry.is_some() };
-    let is_in_sequence = kind.is_none_or(|kind| kind == Kind::String)
-        && key.replace_records(assignment, &|other| origin.covers(other));
-    if is_in_sequence {
-        key.set(&Tag::String.name(), Some(value));
-        if kind.and_then(|_| key.get(&name)).as_deref() != expiry {
-            key.set(&name, expiry);
+/// Applies `operation` if it needs no records of elements, and returns whether it has.
+fn apply_in_sequence(editor: &mut Editor<'_>, operation: &Operation<'_>) -> bool {
+    let Some(plain) = Plain::of(editor.key, operation) else { return false };
+    if plain.apply(editor, &operation.origin) {
+        editor.key.expand_history();
+        reset(editor, &operation.origin, &Tag::Expiry.name(), &Reset::default());
+    }
+    true
+}
+
+fn apply_changes(editor: &mut Editor<'_>, operation: &Operation<'_>) {
+    let origin = &operation.origin;
+    if let Some((name, Change::Request)) = &operation.first
+        && name.tag() == Tag::Expiry
+        && lapse::retain_if_extended(editor, origin, name)
+    {
+        // The absent expiries of members are not assigned again, so their records end as in the other regions.
+        for name in editor.key.record_names() {
+            if name.tag() == Tag::MemberExpiry && editor.key.get(&name).is_none() {
+                reset(editor, origin, &name, &Reset::default());
+            }
+        }
+        return;
+    }
+    let applied = clear_all(editor, operation);
+    // The expiry of the member whose removal does not apply.
+    let mut retained: Option<Name> = None;
+    for named in operation.changes().skip(applied) {
+        let (name, change) = &*named;
+        let is_retained =
+            |expiry: &Name| name.tag() != Tag::Expiry && name.suffix() == expiry.suffix();
+        match change {
+            Change::Reset(_) if name.tag() == Tag::Deletions => clear(editor, origin),
+            _ if name.tag().is_marker() => {}
+            Change::Reset(_) if retained.as_ref().is_some_and(is_retained) => {}
+            Change::Reset(change) => reset(editor, origin, name, change),
+            Change::Set { value, expiry } => {
+                for (tag, value) in [(Tag::String, *value), (Tag::Expiry, expiry.unwrap_or(NEVER))]
+                {
+                    let change = Reset { value: Some(value), ..Reset::default() };
+                    reset(editor, origin, &tag.name(), &change);
+                }
+            }
+            Change::Increment { run, before, after } => {
+                increment(editor, origin, name, run, (*before, after));
+            }
+            Change::Proposal { rank, digest, value } => {
+                edit::consider(editor, origin, name, (*rank, *digest, *value));
+            }
+            Change::Request if name.tag() == Tag::MemberExpiry => {
+                retained = lapse::retain_if_extended(editor, origin, name).then(|| name.clone());
+            }
+            Change::Request => edit::supply(editor, origin, name),
+            Change::ObservedExpiry(at) => editor.observe_expiry(name, at),
+            Change::Edit(_) => editor.is_emptying = true,
+            Change::Flush => {}
         }
     }
-    is_in_sequence
+}
+
+/// Deletes the key in one step, if `operation` starts with the removals of its counters and a deletion, and no write survives
+/// them. Returns the number of changes that it has applied.
+fn clear_all(editor: &mut Editor<'_>, operation: &Operation<'_>) -> usize {
+    let origin = &operation.origin;
+    let is_preliminary = |(name, change): &NamedChange<'_>| match change {
+        Change::Reset(Reset { value: None, superseded, runs, .. }) => {
+            superseded.is_empty() && !runs.is_empty()
+        }
+        Change::Request => name.tag() == Tag::Expiry,
+        _ => false,
+    };
+    let Some((count, deletion)) =
+        operation.changes().enumerate().find(|(_, one)| !is_preliminary(one))
+    else {
+        return 0;
+    };
+    if deletion.0.tag() != Tag::Deletions {
+        return 0;
+    }
+    let mut remaining = Vec::new();
+    let mut counters = 0_usize;
+    let mut survives = false;
+    editor.key.each_record(&mut |name, record| {
+        let mut element = Element::load(Some(record));
+        element.supersede(|stamp| origin.covers(stamp));
+        survives |= element.writes().next().is_some()
+            || element.dispute.is_some()
+            || name.tag().is_marker();
+        if element.is_counter() {
+            counters += 1;
+        } else {
+            remaining.extend(element.record().map(|record| (name.clone(), record)));
+        }
+    });
+    for named in operation.changes().take(count).take_while(|_| !survives) {
+        let (name, Change::Reset(removal)) = &*named else { continue };
+        let mut element = editor.load(name);
+        let was_counter = element.is_counter();
+        element.supersede(|_| true);
+        counter::apply_reset(&mut element.runs, &removal.runs, origin.stamp);
+        if !was_counter || element.is_live() {
+            return 0;
+        }
+        counters = counters.saturating_sub(1);
+        remaining.extend(element.record().map(|record| (name.clone(), record)));
+    }
+    if survives || counters > 0 {
+        return 0;
+    }
+    editor.delete();
+    editor.key.clear_records();
+    for (name, record) in &remaining {
+        editor.key.set_record(name, Some(record));
+    }
+    count + 1
 }
 
 /// Removes all elements that the operation has observed. Takes O(elements) only if others remain.
@@ -102,7 +204,7 @@ fn clear(editor: &mut Editor<'_>, origin: &Origin) {
     };
     let mut names = BTreeSet::new();
     if recorded.iter().any(survives) {
-        names.extend(editor.key.elements().into_iter().map(|(name, _)| name));
+        editor.key.each_element(&mut |name, _| _ = names.insert(name.clone()));
     } else {
         editor.delete();
     }
@@ -118,7 +220,7 @@ fn clear(editor: &mut Editor<'_>, origin: &Origin) {
 
 fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_>) {
     let (mut element, tag, stamp) = (editor.load(name), name.tag(), origin.stamp);
-    let was_edited = !element.edits.is_empty() || element.dispute.is_some();
+    let was_edited = !element.edits.is_empty() || element.dispute.is_some() && tag.is_editable();
     let value = reset.value.filter(|_| !element.resets.covers(stamp));
     element.supersede(|other| origin.covers(other) || reset.superseded.covers(other));
     element.resets.join(&reset.superseded);
@@ -132,7 +234,7 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
         })
     } else if !element.is_live() {
         // An edit that an assignment has replaced here may follow this write elsewhere.
-        match element.dispute.take() {
+        match element.dispute.take().filter(|_| tag.is_editable()) {
             Some(old) if value.is_some() => element.open_dispute(old.rank.0, stamp.time),
             Some(_) => editor.correct(name.clone(), Write::Request),
             None => {}
@@ -154,6 +256,14 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
     } else {
         edit::reset_edited(editor, name, &mut element, (dot, value))
     };
+    let is_outlived = |at: &[u8]| tag.is_expiry() && lapse::is_outlived(editor, origin, name, at);
+    let visible = match visible {
+        Visible::Value(at) if is_outlived(&at) => {
+            element.expand(Some(&at));
+            Visible::Unchanged
+        }
+        other => other,
+    };
     editor.put(name, element, visible);
 }
 
@@ -169,8 +279,10 @@ fn increment(
     let is_in_sequence = before.as_deref() == expected
         && applied.is_none_or(|own| own.added.count < run.added.count)
         && element.contributions().all(|one| origin.covers(one));
-    // The regions may disagree on the base of the sum.
-    if element.dispute.is_some() || !element.edits.stamps().all(|one| origin.covers(one)) {
+    // The regions may disagree on the base of the sum. A sweep assigns one that was retained in a lapse.
+    let is_retained = element.has_open_dispute() && element.edits.is_empty();
+    let is_edited = !element.edits.stamps().all(|one| origin.covers(one));
+    if element.dispute.is_some() && !is_retained || is_edited {
         editor.correct(name.clone(), Write::Assign);
     }
     element.expand_with_base(before.as_deref());

@@ -1,9 +1,13 @@
 //! Edits: commands that modify a string or an undivided value in place, such as `SETBIT`, `BF.ADD` or `JSON.NUMINCRBY`.
 //!
 //! Every region runs every edit, so concurrent ones all take effect. They run in different orders, though, and not all of
-//! them commute. A region that notices concurrent edits therefore marks the value as disputed. Once its writes are stable,
+//! them commute. A region that notices concurrent edits therefore marks the value as disputed. Once the writes pause,
 //! the region proposes the value's digest. If the digests differ, the region with the best [quality](Quality) sends its
-//! value. A proposal is ignored by a region that has further writes, so it never replaces an edit.
+//! value. A proposal is ignored by a region that has further writes, so it never replaces an edit. No step waits for an absent
+//! region: its edits open another dispute.
+//!
+//! One member of a document may be written without a pause. The writing region would then ignore every proposal, so a region
+//! whose value is overtaken by an edit lowers its quality, and the writing region answers such a value with its own.
 //!
 //! The order can also decide whether the key exists. A region in which concurrent writes leave no value therefore requests
 //! it, and any region that has one assigns it.
@@ -33,7 +37,7 @@ pub(super) fn mark_member(key: &mut dyn Key, edit: &Edit, stamp: Stamp) {
 
 /// The last edit with commands in a transaction. They may also have changed the linked keys, whose edits follow it.
 #[derive(Debug, Default)]
-pub(crate) struct Cause {
+pub(super) struct Cause {
     key: Option<OwnedKeyId>,
     has_succeeded: bool,
     is_disputed: bool,
@@ -45,7 +49,7 @@ pub(super) struct Replay<'a> {
     pub(super) origin: &'a Origin,
     pub(super) name: &'a Name,
     pub(super) edit: &'a Edit,
-    pub(super) receiver: Receiver,
+    pub(super) receiver: Receiver<'a>,
 }
 
 impl Replay<'_> {
@@ -80,6 +84,7 @@ impl Replay<'_> {
         mut action: impl FnMut(&mut Editor<'_>),
     ) {
         locked.with_key(id, &mut |key| {
+            key.expand_history();
             let mut editor = Editor::new(key, self.receiver, outcome);
             action(&mut editor);
             editor.finish();
@@ -90,8 +95,7 @@ impl Replay<'_> {
     fn prepare(&self, editor: &mut Editor<'_>) -> bool {
         let (mut element, stamp) = (editor.load(self.name), self.origin.stamp);
         let is_applied = element.edits.covers(stamp) || element.resets.covers(stamp);
-        let kind =
-            self.name.tag().kind().filter(|_| matches!(self.name.tag(), Tag::String | Tag::Whole));
+        let kind = self.name.tag().kind().filter(|_| self.name.tag().is_editable());
         if is_applied || !kind.is_some_and(|kind| editor.admit(self.name, kind)) {
             return false;
         }
@@ -129,9 +133,14 @@ impl Replay<'_> {
         if element.is_counter() {
             editor.correct(self.name.clone(), Write::Assign);
         }
+        let is_overtaken = editor.key.is_document()
+            && element.dispute.is_some_and(|dispute| {
+                dispute.disclosure == Disclosure::Value && dispute.rank.1 == self.receiver.writer
+            });
         element.add_edit(stamp);
         match concurrent {
             _ if !has_succeeded => element.open_dispute(Quality::Incomplete, stamp.time),
+            _ if is_overtaken => element.open_dispute(Quality::Reordered, stamp.time),
             Some(other) if other > stamp => element.open_dispute(Quality::Reordered, stamp.time),
             Some(_) => element.open_dispute(Quality::Ordered, stamp.time),
             None => {}
@@ -141,6 +150,30 @@ impl Replay<'_> {
         editor.put(self.name, element, Visible::Unchanged);
         is_disputed
     }
+}
+
+/// Runs a local `edit` of the element `name` again, as the write `stamp`, after a full sync has replaced its result. Returns
+/// whether it has succeeded.
+pub(crate) fn repeat(
+    locked: &mut dyn Locked,
+    id: KeyId<'_>,
+    name: &Name,
+    edit: &Edit,
+    stamp: Stamp,
+) -> bool {
+    let has_succeeded = locked.run(id, &edit.commands);
+    locked.with_key(id, &mut |key| {
+        key.expand_history();
+        let mut element = Element::load(key.record(name).as_deref());
+        element.add_edit(stamp);
+        if key.kind().is_none() {
+            element = Element::default();
+        }
+        mark_member(key, edit, stamp);
+        key.set_record(name, element.record().as_deref());
+        key.mark_seen(stamp);
+    });
+    has_succeeded
 }
 
 /// Applies an assignment of `value`, or a removal, to an element with edits that it has not observed.
@@ -216,7 +249,7 @@ pub(super) fn consider(
     (rank, proposed, value): (Rank, u64, Option<&[u8]>),
 ) {
     let (mut element, time) = (editor.load(name), origin.stamp.time);
-    let own = matches!(name.tag(), Tag::String | Tag::Whole).then(|| editor.get(name)).flatten();
+    let own = name.tag().is_editable().then(|| editor.get(name)).flatten();
     let Some(own) = own.filter(|_| !element.is_counter()) else {
         if editor.key.kind().is_none() {
             editor.correct(name.clone(), Write::Request);
@@ -225,6 +258,15 @@ pub(super) fn consider(
     };
     if !element.writes().all(|stamp| origin.covers(stamp)) {
         element.open_dispute(Quality::Ordered, time);
+        // The answer has the best quality and thus gets none itself, even if both regions continue to write.
+        let needs_answer = value.is_some() && rank.0 < Quality::Ordered && editor.key.is_document();
+        let is_complete = |dispute: &&mut Dispute| dispute.rank.0 > Quality::Incomplete;
+        if let Some(dispute) =
+            element.dispute.as_mut().filter(|one| needs_answer && is_complete(one))
+        {
+            dispute.rank.0 = Quality::Ordered;
+            editor.correct(name.clone(), Write::ProposeValue);
+        }
         return editor.put(name, element, Visible::Unchanged);
     }
     let undisputed = Dispute { rank: (Quality::Ordered, 0), disclosure: Disclosure::Nothing, time };
@@ -235,7 +277,12 @@ pub(super) fn consider(
     }
     match value {
         _ if dispute.rank == rank || digest(&own) == proposed => {
-            dispute.rank = dispute.rank.max(rank);
+            // A value that lacks an edit can equal a proposal from before that edit, and must yield to a later one.
+            if dispute.rank.0 > Quality::Incomplete {
+                dispute.rank = dispute.rank.max(rank);
+            } else if dispute.disclosure == Disclosure::Nothing {
+                return;
+            }
             if dispute.disclosure == Disclosure::Nothing {
                 dispute.disclosure = Disclosure::Digest;
             }
@@ -247,10 +294,9 @@ pub(super) fn consider(
             visible = Visible::Value(value.into());
             editor.outcome.conflicts += 1;
         }
-        None if dispute.disclosure == Disclosure::Nothing => {
-            editor.correct(name.clone(), Write::ProposeDigest);
-        }
-        None => {}
+        None if editor.key.is_document() => editor.correct(name.clone(), Write::ProposeValue),
+        // Likewise, the proposing region may not have received an earlier digest.
+        None => editor.correct(name.clone(), Write::ProposeDigest),
     }
     element.dispute = Some(dispute);
     editor.put(name, element, visible);

@@ -14,8 +14,10 @@ use std::collections::BTreeMap;
 
 /// The circumstances of the region that merges.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Receiver {
+pub(crate) struct Receiver<'a> {
     pub(crate) writer: u32,
+    /// The writers that are sending their own operations to it.
+    pub(crate) senders: &'a [u32],
     /// The Unix time, in milliseconds.
     pub(crate) now_ms: u64,
     /// The time up to which every region has all writes.
@@ -65,7 +67,7 @@ impl Attribute {
 
 pub(super) struct Editor<'a> {
     pub(super) key: &'a mut dyn Key,
-    pub(super) receiver: Receiver,
+    pub(super) receiver: Receiver<'a>,
     pub(super) outcome: &'a mut Outcome,
     /// The operation is an edit that has deleted the key in its region, by removing the last part of the value.
     pub(super) is_emptying: bool,
@@ -77,7 +79,7 @@ pub(super) struct Editor<'a> {
 impl<'a> Editor<'a> {
     pub(super) fn new(
         key: &'a mut dyn Key,
-        receiver: Receiver,
+        receiver: Receiver<'a>,
         outcome: &'a mut Outcome,
     ) -> Editor<'a> {
         let expiry = Attribute::of(key, &Tag::Expiry.name());
@@ -108,6 +110,14 @@ impl<'a> Editor<'a> {
 
     /// Stores the record and the visible value of an element.
     pub(super) fn put(&mut self, name: &Name, mut element: Element, visible: Visible<'_>) {
+        self.show(name, visible, element.is_live());
+        element.prune(self.receiver.stable);
+        self.outcome.has_dispute |= element.dispute.is_some();
+        self.key.set_record(name, element.record().as_deref());
+    }
+
+    /// Stores the visible value of an element, which `is_live` if a write in its record contributes to it.
+    pub(super) fn show(&mut self, name: &Name, visible: Visible<'_>, is_live: bool) {
         let tag = name.tag();
         match (tag.kind(), visible) {
             _ if tag.is_marker() => {}
@@ -119,7 +129,7 @@ impl<'a> Editor<'a> {
             }
             (None, Visible::Absent) => {
                 let attribute = self.attribute(name);
-                (attribute.after, attribute.is_removed) = (None, !element.is_live());
+                (attribute.after, attribute.is_removed) = (None, !is_live);
             }
             (None, Visible::Obsolete) => self.attribute(name).after = None,
             (Some(_), Visible::Unchanged) => {}
@@ -136,9 +146,14 @@ impl<'a> Editor<'a> {
                 self.key.set(name, None);
             }
         }
-        element.prune(self.receiver.stable);
-        self.outcome.has_dispute |= element.dispute.is_some();
-        self.key.set_record(name, element.record().as_deref());
+    }
+
+    /// Notes that a write has seen the expiry `at`. If its key or member was deleted here, the write survives that deletion.
+    pub(super) fn observe_expiry(&mut self, name: &Name, at: &[u8]) {
+        if self.owner(name).is_none() {
+            *self.attribute(name) =
+                Attribute { before: Some(at.to_vec()), after: None, is_removed: true };
+        }
     }
 
     /// Returns the value with which [`Editor::put`] advances a consumer group to `id`. The group still has to read the
@@ -208,7 +223,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Returns the element that the attribute `name` belongs to, if it exists. The key itself is [`Tag::Deletions`].
-    fn owner(&self, name: &Name) -> Option<Name> {
+    pub(super) fn owner(&self, name: &Name) -> Option<Name> {
         let member = match (name.tag(), self.key.kind()?) {
             (Tag::Expiry, _) | (Tag::Group, Kind::Stream) => return Some(Tag::Deletions.name()),
             (Tag::MemberExpiry, Kind::Hash) => Tag::Field.with(name.suffix()),
@@ -234,6 +249,7 @@ impl<'a> Editor<'a> {
                     Tag::Deletions => self.key.delete(),
                     _ => self.key.set(&owner, None),
                 }
+                self.correct(name, Write::Request);
                 return self.correct(owner, Write::Remove);
             }
             after = Some(expiry);

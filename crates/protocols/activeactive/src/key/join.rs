@@ -7,76 +7,28 @@
 
 use super::editor::{Editor, Outcome, Receiver, Visible};
 use super::rejoin::Rejoin;
-use crate::codec::{Codec, Malformed, put_optional, take_optional};
+use super::state::{State, Stored, records_of};
+use crate::codec::Codec;
 use crate::counter::{self, Run};
 use crate::element::{Element, Quality};
-use crate::entry::{Entry, EntryKind, Header};
-use crate::name::{Name, Tag};
-use crate::operation::KeyId;
-use crate::resolve::{resolve, unite};
+use crate::name::{MEMBER_TAGS, Name, Tag};
+use crate::resolve::{is_hyperloglog, resolve, unite};
 use crate::stamp::{Coverage, Stamp, Version};
-use crate::store::Key;
+use crate::store::{Key, RecordForm};
 use crate::write::Write;
 use std::collections::{BTreeMap, BTreeSet};
 
-const MEMBER_TAGS: [Tag; 3] = [Tag::Field, Tag::Member, Tag::Score];
-
-/// The record and the visible value of an element.
-type Stored<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
-
-/// The state of a key.
-#[derive(Debug)]
-pub(crate) struct State<'a> {
-    pub(crate) id: KeyId<'a>,
-    /// The version vector of the slot when the key was read.
-    pub(crate) seen: Version,
-    elements: BTreeMap<Name, Stored<'a>>,
-}
-
-impl<'a> State<'a> {
-    /// Appends the entry with the state of `key`, or of an absent key.
-    pub(crate) fn put(id: KeyId<'_>, seen: &Version, key: Option<&dyn Key>, out: &mut Vec<u8>) {
-        Header::of(EntryKind::State, id.slot).put(out, |out| {
-            id.put(out);
-            seen.put(out);
-            let Some(key) = key else { return };
-            let mut recorded: BTreeSet<Name> = key.record_names().into_iter().collect();
-            let mut put = |name: &Name, is_recorded: bool, value: Option<&[u8]>| {
-                name.put(out);
-                put_optional(out, is_recorded.then(|| key.record(name)).flatten().as_deref());
-                put_optional(out, value);
-            };
-            for (name, value) in key.elements() {
-                put(&name, recorded.remove(&name), Some(&value));
-            }
-            for name in &recorded {
-                put(name, true, None);
-            }
-        });
-    }
-
-    pub(crate) fn decode(entry: &Entry<'a>) -> Result<State<'a>, Malformed> {
-        let mut body = entry.body;
-        let (id, seen) = (KeyId::take(entry.header.slot, &mut body)?, Version::take(&mut body)?);
-        let mut elements = Vec::new();
-        while !body.is_empty() {
-            elements.push((
-                Name::take(&mut body)?,
-                (take_optional(&mut body)?, take_optional(&mut body)?),
-            ));
-        }
-        Ok(State { id, seen, elements: elements.into_iter().collect() })
-    }
-}
+/// The number of elements that a copy stores at a time.
+const COPIED_ELEMENTS_MAX: usize = 1_024;
 
 /// The circumstances of a join.
 #[derive(Debug)]
-pub(crate) struct Join<'a> {
+pub(crate) struct Join<'a, 's> {
     /// The version vector of the local slot.
     pub(crate) seen: Version,
-    pub(crate) state: &'a State<'a>,
+    pub(crate) state: &'a State<'s>,
     /// Its stable time is the one below which writes have no records, in either region.
-    pub(crate) receiver: Receiver,
+    pub(crate) receiver: Receiver<'a>,
     pub(crate) rejoin: Option<Rejoin<'a>>,
 }
 
@@ -89,6 +41,10 @@ pub(crate) struct Changes {
     concurrent: BTreeSet<Name>,
     /// A rejoining region retains local writes, which it must send to all others.
     pub(crate) has_own_writes: bool,
+    /// A rejoining region has replaced a value that it has edited, and must repeat those edits.
+    pub(crate) has_dropped_edits: bool,
+    /// The stable list elements of a rejoining region that the sender has at another position.
+    duplicates: BTreeSet<Name>,
 }
 
 /// An element in one of the two states.
@@ -179,24 +135,69 @@ impl Changes {
     }
 }
 
-impl Join<'_> {
+impl Join<'_, '_> {
+    /// Stores the sender's state in `key` if nothing has to be joined, and then returns the outcome. Its memory use does not
+    /// depend on the size of the key.
+    pub(crate) fn copy(&self, key: &mut dyn Key) -> Option<Outcome> {
+        if self.rejoin.is_none() || key.kind().is_some() || key.record_form() != RecordForm::Empty {
+            return None;
+        }
+        let mut outcome = Outcome::default();
+        let mut editor = Editor::new(key, self.receiver, &mut outcome);
+        let sender = self.coverage(&self.state.seen, None);
+        let mut elements = self.state.iter();
+        loop {
+            let part: Vec<_> = elements.by_ref().take(COPIED_ELEMENTS_MAX).collect();
+            if part.is_empty() {
+                break;
+            }
+            let values = part.iter().map(|(name, (_, value))| (name.clone(), *value));
+            let values =
+                values.filter(|(name, value)| name.tag().kind().is_some() && value.is_some());
+            editor.key.set_all(&values.collect::<Vec<_>>());
+            for (name, (record, value)) in &part {
+                let visible = match (name.tag(), value) {
+                    (Tag::Deletions | Tag::JsonRoot, _) => continue,
+                    (Tag::Group, Some(id)) => {
+                        editor.progress(name, id, |entry| sender.covers(entry))
+                    }
+                    (Tag::Expiry | Tag::MemberExpiry, Some(at)) => Visible::Value((*at).into()),
+                    _ if record.is_none() => continue,
+                    _ => Visible::Unchanged,
+                };
+                editor.put(name, Element::load(*record), visible);
+            }
+        }
+        editor.finish();
+        Some(outcome)
+    }
+
     /// Returns what [`Join::apply`] would change in `key`.
     pub(crate) fn plan(&self, key: &dyn Key) -> Changes {
-        let (values, theirs): (BTreeMap<Name, Vec<u8>>, _) =
-            (key.elements().into_iter().collect(), &self.state.elements);
-        let recorded: BTreeSet<Name> = key.record_names().into_iter().collect();
+        let values: BTreeMap<Name, Vec<u8>> = key.elements().into_iter().collect();
+        let records = records_of(key);
+        let theirs = self.state.by_name();
         let deletions = Tag::Deletions.name();
-        let own = self.coverage(&self.seen, key.record(&deletions).as_deref());
+        let own = self.coverage(&self.seen, records.get(&deletions).map(Vec::as_slice));
         let sender = self.coverage(&self.state.seen, theirs.get(&deletions).and_then(|one| one.0));
-        let (mut changes, names) =
-            (Changes::default(), values.keys().chain(&recorded).chain(theirs.keys()));
-        for name in names.collect::<BTreeSet<_>>() {
-            let record = recorded.contains(name).then(|| key.record(name)).flatten();
-            let stored = (record.as_deref(), values.get(name).map(Vec::as_slice));
+        let mut changes = Changes::default();
+        if self.rejoin.is_some_and(|rejoin| rejoin.has_own_data) {
+            changes.duplicates = duplicate_items(&values, theirs);
+            changes.duplicates.retain(|name| !records.contains_key(name));
+        }
+        let mut names: Vec<&Name> =
+            values.keys().chain(records.keys()).chain(theirs.keys()).collect();
+        names.sort();
+        names.dedup();
+        for name in names {
+            let stored =
+                (records.get(name).map(Vec::as_slice), values.get(name).map(Vec::as_slice));
             let received = theirs.get(name).copied().unwrap_or_default();
+            if stored == received {
+                continue;
+            }
             let remote = Side::new(received, &sender);
             match self.rejoin {
-                _ if stored == received => {}
                 _ if name.tag() == Tag::JsonMember => {
                     changes.elements.extend(join_markers(name, stored.0, received.0));
                 }
@@ -219,6 +220,7 @@ impl Join<'_> {
     /// Stores `changes`: first the removals, so that a key can change its type.
     pub(crate) fn apply(&self, key: &mut dyn Key, mut changes: Changes) -> Outcome {
         let mut outcome = Outcome { conflicts: changes.conflicts, has_dispute: false };
+        key.expand_history();
         let mut editor = Editor::new(key, self.receiver, &mut outcome);
         changes.elements.sort_by_key(|(_, _, visible)| *visible != Visible::Absent);
         let sender = self.coverage(&self.state.seen, None);
@@ -245,9 +247,10 @@ impl Join<'_> {
 
     /// Returns whether the sender has a value that takes the place of the local, stable element `name`.
     fn has_counterpart(&self, name: &Name) -> bool {
-        let exists = |name: &Name| self.state.elements.get(name).is_some_and(|one| one.1.is_some());
+        let exists =
+            |name: &Name| self.state.by_name().get(name).is_some_and(|one| one.1.is_some());
         match name.tag() {
-            Tag::Expiry => self.state.elements.values().any(|(_, value)| value.is_some()),
+            Tag::Expiry => self.state.by_name().values().any(|(_, value)| value.is_some()),
             Tag::MemberExpiry => MEMBER_TAGS.iter().any(|tag| exists(&tag.with(name.suffix()))),
             _ => exists(name),
         }
@@ -262,14 +265,26 @@ impl Join<'_> {
         (mut local, remote): (Side<'_>, &Side<'_>),
         changes: &mut Changes,
     ) {
-        let has_counterpart = self.has_counterpart(name);
-        if let Some((name, element)) = rejoin.displaced_item(name, &local.element, remote.value) {
+        let is_duplicate = changes.duplicates.contains(name);
+        let has_counterpart = is_duplicate || self.has_counterpart(name);
+        if !is_duplicate
+            && let Some((name, element)) = rejoin.displaced_item(name, &local.element, remote.value)
+        {
             changes.elements.push((name, element, local.value.map(<[u8]>::to_vec).into()));
             changes.has_own_writes = true;
         }
         let is_sent = |stamp| remote.covers(stamp);
         local.element =
             rejoin.own_writes(&local.element, (&remote.element, is_sent), has_counterpart);
+        // The edited value may lack confirmed edits. A HyperLogLog is united instead, and other regions compute a counter from its runs.
+        let can_repeat = rejoin.has_operations
+            && local.element.dots.is_empty()
+            && !remote.element.is_counter()
+            && remote.value.is_some_and(|value| !is_hyperloglog(name.tag(), value));
+        if can_repeat && !local.element.edits.is_empty() {
+            local.element.edits = Version::default();
+            changes.has_dropped_edits = true;
+        }
         let mut joined = remote.element.clone();
         local.element.dots.iter().for_each(|dot| joined.add_dot(dot.clone()));
         local.element.runs.iter().for_each(|run| counter::unite(&mut joined.runs, run));
@@ -381,11 +396,11 @@ impl Join<'_> {
         let is_local = order(local) > order(remote);
         let (base, other) = if is_local { (local, remote) } else { (remote, local) };
         let mut names: BTreeSet<Name> = key.record_names().into_iter().collect();
-        names.extend(self.state.elements.keys().cloned());
+        names.extend(self.state.by_name().keys().cloned());
         let is_later = |name: &&Name| {
             let own = Element::load(key.record(name).as_deref()).latest();
             let theirs =
-                Element::load(self.state.elements.get(*name).and_then(|one| one.0)).latest();
+                Element::load(self.state.by_name().get(*name).and_then(|one| one.0)).latest();
             let (in_base, in_other) = if is_local { (own, theirs) } else { (theirs, own) };
             in_other > in_base.max(assigned(base))
         };
@@ -395,6 +410,29 @@ impl Join<'_> {
             (!members.is_empty()).then(|| key.overlay(base.value?, other.value?, &members));
         merged.flatten().or_else(|| base.value.map(<[u8]>::to_vec))
     }
+}
+
+/// Returns the local list elements whose values the sender has at other positions. A list loses its positions while its server
+/// runs without replication between regions, and would otherwise be doubled.
+fn duplicate_items(
+    values: &BTreeMap<Name, Vec<u8>>,
+    theirs: &BTreeMap<Name, Stored<'_>>,
+) -> BTreeSet<Name> {
+    let mut unmatched: BTreeMap<&[u8], usize> = BTreeMap::new();
+    for (name, (_, value)) in theirs.iter().filter(|(name, _)| name.tag() == Tag::Item) {
+        if let Some(value) = value.filter(|value| values.get(name).is_none_or(|own| own != value)) {
+            *unmatched.entry(value).or_default() += 1;
+        }
+    }
+    let mut duplicates = BTreeSet::new();
+    for (name, value) in values.iter().filter(|(name, _)| name.tag() == Tag::Item) {
+        let is_in_place = theirs.get(name).is_some_and(|one| one.1 == Some(value));
+        if let Some(count @ 1..) = unmatched.get_mut(&value[..]).filter(|_| !is_in_place) {
+            *count -= 1;
+            duplicates.insert(name.clone());
+        }
+    }
+    duplicates
 }
 
 /// Returns the joined record of a document's member, if it differs from the local one.

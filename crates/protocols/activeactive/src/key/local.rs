@@ -6,6 +6,7 @@ use super::edit::{digest, mark_member};
 use crate::assignment::Assignment;
 use crate::counter;
 use crate::element::{Condition, Disclosure, Dispute, Dot, Element, Quality};
+use crate::history;
 use crate::name::{Name, Tag};
 use crate::operation::{Change, KeyId, Operation, Origin, Reset};
 use crate::resolve::NEVER;
@@ -23,6 +24,16 @@ pub fn record(
 ) {
     Operation::put(id, origin, out, |out| {
         let mut recorder = Recorder { key, origin, out };
+        if let [(name, Write::Set)] = writes
+            && recorder.set_in_sequence(name)
+        {
+            return;
+        }
+        recorder.put_observed_expiries(writes);
+        if recorder.is_in_sequence(writes) {
+            return recorder.extend_history(writes);
+        }
+        recorder.key.expand_history();
         for (name, write) in writes {
             if name.tag() == Tag::Deletions {
                 recorder.clear(name);
@@ -35,6 +46,12 @@ pub fn record(
             }
         }
     });
+}
+
+/// Appends the operation that deletes all keys of `slot` in database `db`. Their increments need operations of their own.
+pub fn record_flush(slot: u16, db: u32, origin: &Origin, out: &mut Vec<u8>) {
+    let id = KeyId { slot, db, key: b"" };
+    Operation::put(id, origin, out, |out| Change::Flush.put(&Tag::Deletions.name(), out));
 }
 
 struct Recorder<'a> {
@@ -50,19 +67,83 @@ impl Recorder<'_> {
         element
     }
 
-    fn set(&mut self, name: &Name) {
-        let (origin, expiry) = (self.origin, self.key.get(&Tag::Expiry.name()));
+    /// Records the assignment of a string and its expiry as the only records, and returns whether that was possible.
+    fn set_in_sequence(&mut self, name: &Name) -> bool {
+        let origin = self.origin;
+        let expiry = self.key.get(&Tag::Expiry.name());
         let assignment = Assignment { stamp: origin.stamp, has_expiry: expiry.is_some() };
-        if let Some(value) = self.key.get(name)
-            && self.key.replace_records(assignment, &|other| origin.covers(other))
-        {
-            return Change::Set { value: &value, expiry: expiry.as_deref() }.put(name, self.out);
+        let Some(value) = self.key.get(name) else { return false };
+        let is_replaced = self.key.replace_records(assignment, &|other| origin.covers(other));
+        if is_replaced {
+            Change::Set { value: &value, expiry: expiry.as_deref() }.put(name, self.out);
         }
+        is_replaced
+    }
+
+    fn set(&mut self, name: &Name) {
+        let expiry = Tag::Expiry.name();
+        let write = if self.key.get(&expiry).is_some() { Write::Assign } else { Write::Persist };
         self.write(name, &Write::Assign);
-        self.write(
-            &Tag::Expiry.name(),
-            if expiry.is_some() { &Write::Assign } else { &Write::Persist },
-        );
+        self.write(&expiry, &write);
+    }
+
+    /// Sends the expiries that `writes` leave unchanged. A write can recreate its key or member in a region that has deleted it.
+    fn put_observed_expiries(&mut self, writes: &[(Name, Write)]) {
+        let mut can_create = false;
+        for (name, write) in writes {
+            match write {
+                // A receiver expects an edit as the first change.
+                Write::Edit(_) | Write::Set => return,
+                _ if name.tag() == Tag::Deletions => return,
+                Write::Assign
+                | Write::AssignIf(_)
+                | Write::Increment { .. }
+                | Write::ProposeDigest => {
+                    can_create |= name.tag().kind().is_some();
+                }
+                _ => {}
+            }
+        }
+        let of_key = can_create && writes.iter().all(|(name, _)| name.tag() != Tag::Expiry);
+        let incremented = writes.iter().filter(|(name, write)| {
+            name.tag().is_member() && matches!(write, Write::Increment { .. })
+        });
+        let of_members = incremented.map(|(name, _)| Tag::MemberExpiry.with(name.suffix()));
+        for name in of_key.then(|| Tag::Expiry.name()).into_iter().chain(of_members) {
+            self.key.read(&name, &mut |at| Change::ObservedExpiry(at).put(&name, self.out));
+        }
+    }
+
+    /// Returns whether a history can describe `writes`.
+    fn is_in_sequence(&self, writes: &[(Name, Write)]) -> bool {
+        let is_plain = |(name, write): &(Name, Write)| match (name.tag(), write) {
+            (Tag::Deletions, Write::Remove) | (Tag::Expiry, Write::Persist) => true,
+            // A history would describe an absent expiry as an explicit one.
+            (Tag::Expiry, Write::Assign) => self.key.read(name, &mut |_| {}),
+            (Tag::Expiry, Write::Remove) => self.key.kind().is_none(),
+            (tag, Write::Request) => tag.is_expiry(),
+            (tag, Write::Assign | Write::Remove) => tag.kind().is_some(),
+            _ => false,
+        };
+        writes.iter().all(is_plain) && history::accepts(self.key, self.origin)
+    }
+
+    fn extend_history(&mut self, writes: &[(Name, Write)]) {
+        self.key.read_assigned(writes, &mut |name, write, value| {
+            let value = value.or((*write == Write::Persist).then_some(NEVER));
+            match write {
+                Write::Request => Change::Request.put(name, self.out),
+                _ => Change::put_plain(name, value, self.out),
+            }
+        });
+        let deletion = writes.iter().rposition(|(name, _)| name.tag() == Tag::Deletions);
+        if deletion.is_some() {
+            self.key.clear_records();
+        }
+        // An assigned element that is absent has no record, although the history names it.
+        let later = writes[deletion.map_or(0, |at| at + 1)..].iter();
+        let assigned = later.filter(|(_, write)| matches!(write, Write::Assign | Write::Persist));
+        history::extend(self.key, self.origin.stamp, assigned.map(|(name, _)| name));
     }
 
     fn write(&mut self, name: &Name, write: &Write) {
@@ -82,6 +163,9 @@ impl Recorder<'_> {
             }
             // Other regions compute a counter from its runs, which an edit does not change.
             (Write::Edit(_), _) => return self.write(name, &Write::Assign),
+            (Write::ProposeDigest, _) if element.is_settled_by_assignment(name.tag()) => {
+                return self.write(name, &Write::Assign);
+            }
             (Write::ProposeDigest | Write::ProposeValue, None) => {
                 element.dispute = None;
                 Change::Request.put(name, self.out);
@@ -100,8 +184,11 @@ impl Recorder<'_> {
                 let condition =
                     if let Write::AssignIf(one) = write { *one } else { Condition::Always };
                 let invisible = (*write == Write::Persist).then_some(NEVER);
-                let reset =
-                    Reset { value: value.or(invisible), condition, ..self.reset(&mut element) };
+                let reset = Reset {
+                    value: value.or(invisible),
+                    condition,
+                    ..reset(self.origin, &mut element)
+                };
                 if reset.value.is_some() {
                     element.add_dot(Dot { stamp, value: invisible.map(<[u8]>::to_vec), condition });
                 }
@@ -111,32 +198,37 @@ impl Recorder<'_> {
         self.key.set_record(name, element.record().as_deref());
     }
 
-    /// Supersedes all writes to `element`, and returns the removal that does the same in other regions.
-    fn reset(&self, element: &mut Element) -> Reset<'static> {
-        let mut superseded = Version::default();
-        element
-            .writes()
-            .filter(|one| !self.origin.covers(*one))
-            .for_each(|one| superseded.add(one));
-        element.supersede(|_| true);
-        element.resets.join(&superseded);
-        element.dispute = None;
-        let runs = counter::reset(&mut element.runs, self.origin.stamp);
-        Reset { superseded, runs, ..Reset::default() }
-    }
-
     /// Records that all elements were removed. Takes O(records), and names only the elements that the context does not
     /// describe, such as counters.
     fn clear(&mut self, deletions: &Name) {
-        for name in self.key.record_names().iter().filter(|name| *name != deletions) {
-            let mut element =
-                if name.tag().is_marker() { Element::default() } else { self.load(name) };
-            let reset = self.reset(&mut element);
+        let mut remaining = Vec::new();
+        self.key.each_record(&mut |name, record| {
+            if name == deletions {
+                return remaining.push((name.clone(), record.to_vec()));
+            }
+            let mut element = Element::load((!name.tag().is_marker()).then_some(record));
+            element.prune(self.origin.context.stable);
+            let reset = reset(self.origin, &mut element);
             if reset != Reset::default() {
                 Change::Reset(reset).put(name, self.out);
             }
-            self.key.set_record(name, element.record().as_deref());
+            remaining.extend(element.record().map(|record| (name.clone(), record)));
+        });
+        self.key.clear_records();
+        for (name, record) in &remaining {
+            self.key.set_record(name, Some(record));
         }
         Change::Reset(Reset::default()).put(deletions, self.out);
     }
+}
+
+/// Supersedes all writes to `element`, and returns the removal that does the same in other regions.
+fn reset(origin: &Origin, element: &mut Element) -> Reset<'static> {
+    let mut superseded = Version::default();
+    element.writes().filter(|one| !origin.covers(*one)).for_each(|one| superseded.add(one));
+    element.supersede(|_| true);
+    element.resets.join(&superseded);
+    element.dispute = None;
+    let runs = counter::reset(&mut element.runs, origin.stamp);
+    Reset { superseded, runs, ..Reset::default() }
 }

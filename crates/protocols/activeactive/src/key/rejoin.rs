@@ -2,7 +2,8 @@
 //!
 //! Its own writes may not have observed a confirmed value, and the records that would show it are gone. They therefore count
 //! as concurrent: an assignment competes with the sender's value, and a removal is forgotten. The writes of other regions
-//! that the sender does not have are forgotten too, and are received again.
+//! that the sender does not have are forgotten too, and are received again. Edits, and the removals of list elements and stream
+//! entries, are [repeated](crate::Site) from the backlog afterwards.
 //!
 //! The region continues as a new writer, to which it attributes what it retains. Its previous writer is then like that of
 //! any other region, so a third region that has one of its removals sends it back.
@@ -26,9 +27,24 @@ pub(crate) struct Rejoin<'a> {
     pub(crate) sender: Marks,
     /// The sender does not have the local stable values either. They are retained where it has none.
     pub(crate) has_own_data: bool,
+    /// The backlog has all operations of the region that the sender may lack.
+    pub(crate) has_operations: bool,
 }
 
 impl Rejoin<'_> {
+    /// Returns whether `stamp` is a write of this region that the sender does not have. `is_sent` tests one that is not stable there.
+    pub(crate) fn is_unsent(&self, stamp: Stamp, is_sent: impl Fn(Stamp) -> bool) -> bool {
+        if stamp.time > self.sender.stable {
+            return self.writers.contains(&stamp.writer) && !is_sent(stamp);
+        }
+        // An earlier term has sent its writes, unless the regions have no common history.
+        let is_unrelated =
+            self.own.lineage != self.sender.lineage && (self.own.stable == 0 || self.has_own_data);
+        stamp.time > self.own.complete
+            && (is_unrelated || stamp.time > self.term_start)
+            && self.writers.contains(&stamp.writer)
+    }
+
     /// Returns the writes of `element` that the sender does not have, with timestamps that no region has seen.
     /// `is_sent` tests a write that is not stable there. `has_counterpart` is set if it has a value in this place.
     pub(super) fn own_writes(
@@ -37,19 +53,9 @@ impl Rejoin<'_> {
         (theirs, is_sent): (&Element, impl Fn(Stamp) -> bool),
         has_counterpart: bool,
     ) -> Element {
-        let is_unsent = |stamp: Stamp, is_wanted: bool| match stamp.time {
-            time if time <= self.own.complete && self.has_own_data => is_wanted,
-            time if time > self.sender.stable => {
-                self.writers.contains(&stamp.writer) && !is_sent(stamp)
-            }
-            // An earlier term has sent its writes, unless the regions have no common history.
-            time => {
-                let is_unrelated = self.own.lineage != self.sender.lineage
-                    && (self.own.stable == 0 || self.has_own_data);
-                time > self.own.complete
-                    && (is_unrelated || time > self.term_start)
-                    && self.writers.contains(&stamp.writer)
-            }
+        let is_unsent = |stamp: Stamp, is_wanted: bool| {
+            let is_own_data = self.has_own_data && stamp.time <= self.own.complete;
+            if is_own_data { is_wanted } else { self.is_unsent(stamp, &is_sent) }
         };
         let mut own = Element::default();
         if let Some(dot) = element.dots.iter().rfind(|dot| is_unsent(dot.stamp, !has_counterpart)) {

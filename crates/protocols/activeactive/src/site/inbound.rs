@@ -4,6 +4,7 @@
 //! this check has lost data, and requests a [full sync](super::sync).
 
 use super::outbound::Outbound;
+use super::repetition::Repetition;
 use super::sync::FullSync;
 use super::{Now, Site};
 use crate::catch_up::{CatchUpProgress, Delivery};
@@ -39,12 +40,15 @@ pub enum Rejection {
     /// One of the two nodes needs a full sync first.
     #[error("waiting for a full sync")]
     Stale,
-    /// The two nodes have never replicated with each other, but each has with other regions.
+    /// The two nodes have never replicated with each other, but each has with other regions, or their regions have split.
     #[error(
-        "the data belongs to another active-active deployment; to merge it, restart one side once without \
-         active-active replication"
+        "the data belongs to another active-active deployment, or to one that has split from this one; to merge it, \
+         restart one side once without active-active replication"
     )]
     Unrelated,
+    /// Another primary of the sender's region is sending the same slots.
+    #[error("another primary of this region is sending")]
+    Rival,
     /// The entries of a full sync cannot be stored until its end.
     #[error("the peer cannot store a full sync in its data directory; free some disk space there")]
     NoSpace,
@@ -64,9 +68,9 @@ impl From<Malformed> for Rejection {
 
 #[derive(Debug)]
 pub(super) struct Inbound {
-    peer: usize,
-    writer: u32,
-    slots: SlotMap<bool>,
+    pub(super) peer: usize,
+    pub(super) writer: u32,
+    pub(super) slots: SlotMap<bool>,
     relation: Relation,
     /// The writers whose operations the sender leaves out.
     direct: VecDeque<(u32, SlotMap<bool>)>,
@@ -186,7 +190,9 @@ impl Site {
         slots: &SlotMap<bool>,
         session: u64,
     ) -> Result<(), Rejection> {
-        let writer = if self.inbound.values().all(|other| other.relation == Relation::Current) {
+        let received = self.inbound.values().map(|other| other.relation);
+        let mut running = received.chain(self.staged.iter().map(|sync| sync.relation));
+        let writer = if running.all(|relation| relation == Relation::Current) {
             let random = values::murmur64(&session.to_le_bytes(), self.writer.into()) >> 32;
             self.journal.change_writer(u32::try_from(random).unwrap_or(0).max(1))
         } else if self.journal.is_writer_used() {
@@ -194,7 +200,9 @@ impl Site {
         } else {
             self.writer
         };
-        if std::mem::replace(&mut self.writer, writer) != writer {
+        let previous = std::mem::replace(&mut self.writer, writer);
+        if previous != writer {
+            self.predecessors.push(previous);
             self.end_inbound(|old| !old.is_full_sync());
             self.outbound.clear();
         }
@@ -220,7 +228,7 @@ impl Site {
         let mut session = self.inbound.remove(&frame.session).ok_or(Rejection::NoSession)?;
         session.last_frame_us = now.monotonic_us;
         let result = self.check_frame(&mut session, frame).and_then(|()| {
-            self.journal.observe(frame.clock);
+            self.journal.observe(frame.clock, now.wall_us);
             if frame.is_full_sync {
                 self.receive_sync(store, &mut session, frame, now)
             } else {
@@ -243,14 +251,15 @@ impl Site {
         self.relations(&offer.marks).present().next().is_some()
     }
 
-    /// Returns whether another running primary of `peer` is sending some slots of `offer`.
-    pub fn has_other_sender(&self, peer: usize, offer: &Offer, now: Now) -> bool {
-        self.inbound.values().any(|session| {
-            session.peer == peer
-                && session.writer != offer.writer
-                && now.monotonic_us < session.last_frame_us + RUNNING_US
-                && offer.marks.within(&session.slots).present().next().is_some()
-        })
+    /// Iterates over the sessions whose senders are running.
+    pub(super) fn running_sessions(&self, now: Now) -> impl Iterator<Item = &Inbound> {
+        self.inbound.values().filter(move |one| now.monotonic_us < one.last_frame_us + RUNNING_US)
+    }
+
+    /// Returns whether the primary `writer` has started a full sync that this node has yet to apply.
+    pub(super) fn awaits_full_sync_from(&self, writer: u32) -> bool {
+        let received = self.inbound.values().filter_map(|session| session.sync.as_ref());
+        received.chain(&self.staged).any(|sync| sync.writer == writer)
     }
 
     /// Returns whether a full sync from `peer` is being received or applied.
@@ -337,8 +346,11 @@ impl Site {
             .collect()
     }
 
-    /// Ends the sessions whose senders leave out other writers than they should, so that they get a new plan.
+    /// Ends the sessions whose senders leave out other writers than they should, so that they get a new plan. Call this whenever
+    /// the direct writers have changed.
     fn end_outdated_sessions(&mut self) {
+        self.senders.clear();
+        self.senders.extend(self.direct.keys());
         let is_outdated = |one: &&Inbound| {
             !one.is_full_sync() && one.direct != self.direct_writers(one.writer, &one.slots)
         };
@@ -362,12 +374,12 @@ impl Site {
         }
         if frame.is_full_sync && frame.sequence == 0 && session.sync.is_none() {
             self.end_inbound(|old| old.slots.overlaps(&session.slots));
-            session.sync = Some(FullSync::new(
-                session.peer,
-                session.relation,
-                frame.marks.clone(),
-                self.journal.writers(),
-            ));
+            let (writers, term_start) = self.journal.writers();
+            let mut sync =
+                FullSync::new(session.peer, session.writer, session.relation, frame.marks.clone());
+            sync.repetition = Repetition::new(&self.journal, &session.slots, writers, term_start);
+            session.sync = Some(sync);
+            self.yield_full_sync(session.writer);
         }
         if frame.is_full_sync == session.is_full_sync() {
             Ok(())

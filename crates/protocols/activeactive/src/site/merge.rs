@@ -3,7 +3,7 @@
 use super::{Now, Rejection, Site};
 use crate::entry::{Entry, EntryKind, entries, first_transaction, select};
 use crate::journal::Update;
-use crate::key::{self, Cause, Outcome, Receiver};
+use crate::key::{self, Outcome, Precedents, Receiver};
 use crate::operation::{Change, KeyId, Operation};
 use crate::slot_map::SlotMap;
 use crate::store::{Access, Locked, Store, Unavailable};
@@ -13,7 +13,7 @@ type NewEntry<'a> = (Entry<'a>, Option<Operation<'a>>);
 
 /// Returns the database and the commands of the edit of `operation`, if it has one.
 pub(super) fn edit_of<'a>(operation: &'a Operation<'_>) -> Option<(u32, &'a [u8])> {
-    match operation.changes.first() {
+    match &operation.first {
         Some((_, Change::Edit(edit))) => Some((operation.id.db, &edit.commands)),
         _ => None,
     }
@@ -85,7 +85,7 @@ impl Site {
         let edits: Vec<_> = operations().filter_map(edit_of).collect();
         store.lock(&locked, Access::Write, &edits, |keys| {
             keys.prefetch(&mut operations().map(|one| one.id));
-            let mut cause = Cause::default();
+            let mut precedents = Precedents::default();
             for (entry, operation) in new {
                 let Some(operation @ Operation { id, origin, .. }) = operation else {
                     keys.deliver(entry.body);
@@ -93,7 +93,7 @@ impl Site {
                 };
                 self.journal.see(id.slot, origin.stamp);
                 let receiver = self.receiver(self.stable_of(id.slot), now);
-                let outcome = key::apply(keys, operation, receiver, true, &mut cause);
+                let outcome = key::apply(keys, operation, receiver, true, &mut precedents);
                 self.conclude(keys, *id, outcome);
             }
             self.relay(batch, new);
@@ -140,8 +140,8 @@ impl Site {
         self.progress.get(slot).as_ref().map_or(0, |own| own.marks.stable)
     }
 
-    pub(super) fn receiver(&self, stable: u64, now: Now) -> Receiver {
-        Receiver { writer: self.writer, now_ms: now.wall_us / 1000, stable }
+    pub(super) fn receiver(&self, stable: u64, now: Now) -> Receiver<'_> {
+        Receiver { writer: self.writer, senders: &self.senders, now_ms: now.wall_us / 1000, stable }
     }
 
     pub(super) fn conclude(&self, keys: &mut dyn Locked, id: KeyId<'_>, outcome: Outcome) {

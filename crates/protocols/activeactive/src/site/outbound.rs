@@ -6,9 +6,11 @@
 use super::scan::Scan;
 use super::{Now, Site};
 use crate::backlog::{self, CHUNK_BYTES, Position};
-use crate::entry::{Entry, EntryKind, select};
+use crate::entry::{Entry, EntryKind, entries, select};
 use crate::journal::Journal;
+use crate::marks::Marks;
 use crate::message::{Frame, Offer, Plan, Report};
+use crate::operation::Operation;
 use crate::stamp::{Stamp, Version};
 use crate::store::Store;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,10 +37,19 @@ pub(super) struct Reader {
     pub(super) cursor: Position,
     /// The end of the backlog when the session started. Earlier messages are not sent.
     opened_at: Position,
+    /// The receiver has protocol version 2, which has no operation for a flush.
+    is_old: bool,
+    /// The session has ended at such an operation.
+    needs_full_sync: bool,
 }
 
 /// The backlog no longer has the entries that a session needs.
 pub(super) struct Gap;
+
+fn is_flush(entry: &Entry<'_>) -> bool {
+    entry.header.kind == EntryKind::Operation
+        && Operation::decode(entry).is_ok_and(|operation| operation.is_flush())
+}
 
 impl Reader {
     /// Returns whether the receiver has the write `stamp` of `slot`, or gets it from its writer.
@@ -64,7 +75,12 @@ impl Reader {
         let mut cursor = self.cursor;
         let unread = backlog::unread(&bytes, start, &mut cursor, end);
         let slots = valid.intersection(&self.plan.slots);
+        let before = out.len();
         select(unread, out, |entry| *slots.get(entry.header.slot) && is_selected(self, entry));
+        if self.is_old && entries(&out[before..]).any(|entry| is_flush(&entry)) {
+            self.needs_full_sync = true;
+            return Err(Gap);
+        }
         self.cursor = cursor;
         if cursor >= self.opened_at {
             // The receiver skips the few later operations that it already has.
@@ -151,12 +167,19 @@ impl Site {
     }
 
     /// Starts the session that `peer` has accepted. It is a full sync if the backlog does not have all that the receiver
-    /// needs. If another region may still deliver that, no session starts yet.
-    pub fn open(&mut self, session: u64, peer: usize, mut plan: Plan, now: Now) {
+    /// needs. If another region may still deliver that, no session starts yet. `is_old` is set if the receiver has protocol
+    /// version 2.
+    pub fn open(&mut self, session: u64, peer: usize, mut plan: Plan, is_old: bool, now: Now) {
+        if is_old {
+            self.old_peers.insert(peer);
+        } else {
+            self.old_peers.remove(&peer);
+        }
         plan.slots = plan.slots.intersection(&self.slots());
         let (versions, (start, end)) = self.journal.versions(&plan.slots);
         let seen = std::mem::take(&mut plan.seen).into_iter().collect();
-        let mut reader = Reader { plan, seen, cursor: start, opened_at: end };
+        let mut reader =
+            Reader { plan, seen, cursor: start, opened_at: end, is_old, needs_full_sync: false };
         let missing = versions
             .iter()
             .flat_map(|(slot, one)| one.missing.stamps().map(|stamp| (*slot, stamp)));
@@ -170,7 +193,14 @@ impl Site {
             }
         }
         self.gaps.remove(&peer);
-        reader.plan.is_full_sync |= is_only_source.is_some();
+        let receiver = reader.plan.writer;
+        let is_requested = reader.plan.is_full_sync;
+        reader.plan.is_full_sync |= is_only_source.is_some() || self.outdated.contains(&receiver);
+        let must_yield = self.writer < receiver && self.awaits_full_sync_from(receiver);
+        if reader.plan.is_full_sync && !is_requested && must_yield {
+            return;
+        }
+        self.outdated.remove(&receiver);
         if reader.plan.is_full_sync {
             reader.cursor = end;
         }
@@ -187,6 +217,14 @@ impl Site {
             arrears: 0,
         };
         self.outbound.insert(session, outbound);
+    }
+
+    /// Ends a full sync to the primary `writer`, which has started one in the other direction, if this node's has to wait. Each
+    /// receiver holds its clients for a while, and one region should always serve them.
+    pub(super) fn yield_full_sync(&mut self, writer: u32) {
+        if self.writer < writer {
+            self.outbound.retain(|_, one| !one.is_full_sync() || one.plan().writer != writer);
+        }
     }
 
     /// Ends a session whose connection has failed.
@@ -210,12 +248,16 @@ impl Site {
     /// Handles the acknowledgment of the oldest frame of a session.
     pub fn acknowledge(&mut self, session: u64, now: Now) {
         // The acknowledgments of a session that has ended no longer matter.
+        let Some(outbound) = self.outbound.get(&session) else { return };
+        // A primary that has been replaced will discard what it has received.
+        let Plan { writer, slots, .. } = outbound.plan();
+        let is_current = self.rivals(outbound.peer, *writer, slots, now).next().is_none();
         let Some(outbound) = self.outbound.get_mut(&session) else { return };
         let Some((_, time, end)) = outbound.in_flight.pop_front() else { return };
         outbound.arrears =
             outbound.arrears.saturating_sub((end.bytes - outbound.acknowledged.0.bytes) / 2);
         outbound.acknowledged = (end, now.monotonic_us);
-        if time > 0 {
+        if time > 0 && is_current {
             let (peer, slots) =
                 (outbound.peer, outbound.plan().slots.map(|is_set| is_set.then_some(())));
             self.progress.update(&slots, |own, ()| own.acknowledged[peer] = time);
@@ -243,7 +285,11 @@ impl Site {
     /// Returns the next frame of a session, if there is one to send now.
     pub fn next_frame<S: Store>(&mut self, store: &mut S, session: u64, now: Now) -> Option<Frame> {
         let mut outbound = self.outbound.remove(&session)?;
-        let frame = self.build_frame(store, (session, &mut outbound), now).ok()?;
+        let frame = self.build_frame(store, (session, &mut outbound), now);
+        if outbound.reader.needs_full_sync {
+            self.outdated.insert(outbound.plan().writer);
+        }
+        let frame = frame.ok()?;
         self.outbound.insert(session, outbound);
         frame
     }
@@ -269,8 +315,13 @@ impl Site {
             if outbound.round.is_none() {
                 let (end, sent) = self.journal.watermark(now.wall_us);
                 let (wall_us, members) = (now.wall_us, self.members);
-                outbound.round =
-                    Some((end, Report { sent, wall_us, members, marks: marks.clone() }));
+                let confirmable = self.confirmable(now);
+                let limit = |own: Marks| Marks {
+                    complete: own.complete.min(confirmable.max(own.stable)),
+                    ..own
+                };
+                let marks = marks.map(|own| own.map(limit));
+                outbound.round = Some((end, Report { sent, wall_us, members, marks }));
             }
             let report = outbound.read_round(&self.journal, &mut entries)?;
             // A client may be waiting for a report that covers its write.

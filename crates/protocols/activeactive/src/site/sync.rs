@@ -5,13 +5,14 @@
 //! A region that has lost data applies all entries as they arrive.
 
 use super::merge::edit_of;
+use super::repetition::Repetition;
 use super::scan::{Listing, slots_of};
 use super::{Now, Rejection, Site};
 use crate::backlog::{CHUNK_BYTES, Chunk};
 use crate::codec::{Codec, Malformed};
 use crate::entry::{Entry, EntryKind, entries};
 use crate::journal::{Update, Versions};
-use crate::key::{self, Cause, Join, Rejoin, State};
+use crate::key::{self, Join, Precedents, Rejoin, State};
 use crate::marks::{Marks, Progress, Relation};
 use crate::message::SlotMarks;
 use crate::operation::Operation;
@@ -36,36 +37,31 @@ struct Stage {
 #[derive(Debug)]
 pub(super) struct FullSync {
     pub(super) peer: usize,
+    /// The sender's writer.
+    pub(super) writer: u32,
     pub(super) slots: SlotMap<bool>,
     pub(super) relation: Relation,
     /// The sender's marks, which do not advance meanwhile.
     marks: SlotMarks,
-    /// The result of [`Journal::writers`](crate::Journal::writers).
-    writers: (Vec<u32>, u64),
+    pub(super) repetition: Repetition,
     /// Set until the entries may be applied.
     stage: Option<Stage>,
     staged: Stage,
-    cause: Cause,
+    precedents: Precedents,
 }
 
 impl FullSync {
-    pub(super) fn new(
-        peer: usize,
-        relation: Relation,
-        marks: SlotMarks,
-        writers: (Vec<u32>, u64),
-    ) -> FullSync {
-        let (slots, stage) =
-            (marks.map(Option::is_some), (relation == Relation::Current).then(Stage::default));
+    pub(super) fn new(peer: usize, writer: u32, relation: Relation, marks: SlotMarks) -> FullSync {
         FullSync {
             peer,
-            slots,
+            writer,
+            slots: marks.map(Option::is_some),
             relation,
             marks,
-            writers,
-            stage,
+            repetition: Repetition::default(),
+            stage: (relation == Relation::Current).then(Stage::default),
             staged: Stage::default(),
-            cause: Cause::default(),
+            precedents: Precedents::default(),
         }
     }
 
@@ -110,10 +106,17 @@ impl Site {
             EntryKind::Operation if *sync.slots.get(slot) => {
                 self.receive_operation(store, sync, entry, now)?;
             }
-            EntryKind::End => match &mut sync.stage {
-                Some(stage) => stage.tail.extend_from_slice(entry.bytes),
-                None => self.finish_sync(store, sync, entry)?,
-            },
+            EntryKind::End => {
+                let sent = VecDeque::<(u16, Version)>::decode(entry.body)?;
+                // The last entry of a rejoin waits like a staged one, until the local operations have been repeated.
+                if sync.is_rejoin() && sync.repetition.start(&self.journal, sent.iter().cloned()) {
+                    sync.stage = Some(Stage::default());
+                }
+                match &mut sync.stage {
+                    Some(stage) => stage.tail.extend_from_slice(entry.bytes),
+                    None => self.finish_sync(store, sync, sent)?,
+                }
+            }
             _ => return Err(Rejection::Malformed),
         }
         let is_last = kind == EntryKind::End;
@@ -158,26 +161,20 @@ impl Site {
         now: Now,
     ) -> Result<(), Malformed> {
         let (state, slot) = (State::decode(entry)?, entry.header.slot);
-        let (own, theirs, Coverage { stable, seen }) = self.sync_coverage(sync, slot);
-        let (writers, term_start) = &sync.writers;
-        let rejoin = sync.is_rejoin().then(|| Rejoin {
-            writer: self.writer,
-            writers,
-            term_start: *term_start,
-            own,
-            sender: theirs,
-            has_own_data: sync.relation == Relation::Diverged,
-        });
-        let (join, mut outcome) =
-            (Join { seen, state: &state, receiver: self.receiver(stable, now), rejoin }, None);
+        let (_, _, Coverage { stable, seen }) = self.sync_coverage(sync, slot);
+        let rejoin = sync.is_rejoin().then(|| self.rejoin(sync, slot));
+        let join = Join { seen, state: &state, receiver: self.receiver(stable, now), rejoin };
+        let is_staged = sync.stage.is_some();
+        let mut outcome = None;
+        let mut has_changes = false;
+        let mut has_dropped_edits = false;
         keys.with_key(state.id, &mut |key| {
-            let changes = join.plan(key);
-            if changes.is_empty() {
+            outcome = join.copy(key);
+            let changes = if outcome.is_none() { join.plan(key) } else { return };
+            has_changes = !changes.is_empty();
+            has_dropped_edits = changes.has_dropped_edits;
+            if !has_changes || is_staged {
                 return;
-            }
-            if let Some(stage) = &mut sync.stage {
-                stage.has_changes = true;
-                return stage.tail.extend_from_slice(entry.bytes);
             }
             if changes.has_own_writes {
                 let stamp = self.journal.stamp(now.wall_us);
@@ -186,8 +183,29 @@ impl Site {
             }
             outcome = Some(join.apply(key, changes));
         });
+        if let Some(stage) = sync.stage.as_mut().filter(|_| has_changes) {
+            stage.has_changes = true;
+            stage.tail.extend_from_slice(entry.bytes);
+        }
+        if has_dropped_edits {
+            sync.repetition.edited.insert(state.id.into(), self.journal.extent().1);
+        }
         self.conclude(keys, state.id, outcome.unwrap_or_default());
         Ok(())
+    }
+
+    /// Returns the situation of `slot` in `sync`, which is a rejoin.
+    pub(super) fn rejoin<'a>(&self, sync: &'a FullSync, slot: u16) -> Rejoin<'a> {
+        let (own, sender, _) = self.sync_coverage(sync, slot);
+        Rejoin {
+            writer: self.writer,
+            writers: &sync.repetition.writers,
+            term_start: sync.repetition.term_start,
+            own,
+            sender,
+            has_own_data: sync.relation == Relation::Diverged,
+            has_operations: sync.repetition.has_operations,
+        }
     }
 
     fn receive_operation<S: Store>(
@@ -214,7 +232,7 @@ impl Site {
                 &operation,
                 self.receiver(own.stable, now),
                 false,
-                &mut sync.cause,
+                &mut sync.precedents,
             );
             self.conclude(keys, operation.id, outcome);
         })?)
@@ -237,10 +255,10 @@ impl Site {
         &mut self,
         store: &mut S,
         sync: &FullSync,
-        end: &Entry<'_>,
+        sent: VecDeque<(u16, Version)>,
     ) -> Result<(), Rejection> {
         let mut versions: VecDeque<(u16, Versions)> = VecDeque::new();
-        for (slot, mut seen) in VecDeque::<(u16, Version)>::decode(end.body)? {
+        for (slot, mut seen) in sent {
             let (_, _, own) = self.sync_coverage(sync, slot);
             seen.retain(|stamp| !own.covers(stamp));
             versions.extend(
@@ -272,6 +290,8 @@ impl Site {
         if is_changed {
             self.end_sessions(&sync.slots);
         }
+        let has_lost = sync.is_rejoin() && !sync.repetition.has_operations;
+        self.has_undone |= has_lost || sync.repetition.has_undone;
         self.finished_syncs.push(sync.peer);
         Ok(())
     }
@@ -282,6 +302,16 @@ impl Site {
             sync.staged = stage;
             self.staged.push_back(sync);
         }
+    }
+
+    /// Returns whether a full sync is waiting to be applied.
+    pub fn has_staged(&self) -> bool {
+        !self.staged.is_empty()
+    }
+
+    /// Abandons the staged full syncs. Slots that they have changed stay partial, and get another full sync.
+    pub fn drop_staged(&mut self) {
+        self.staged.clear();
     }
 
     /// Applies a part of the staged full syncs, and returns whether there is more. Before the first change, it marks the
@@ -316,6 +346,9 @@ impl Site {
             self.end_sessions(&sync.slots);
             sync.staged.has_changes = false;
             return Ok(false);
+        }
+        if sync.repetition.is_running() {
+            return self.repeat_chunk(store, sync, now).map(|()| false);
         }
         let bytes = sync.staged.chunks.front().and_then(Chunk::read).ok_or(Rejection::NoSpace)?;
         for entry in entries(bytes.get(sync.staged.applied_bytes..).unwrap_or_default()) {

@@ -1,8 +1,8 @@
 //! The order of writes, and what happens when the backlog is on disk, overflows or is not needed any more.
 
 use crate::support::active_active::{
-    connect, expect, partition, regions, run, shown, start, start_in, synchronize,
-    synchronize_fully, wait_for,
+    UNREACHABLE, connect, expect, partition, regions, run, run_all, shown, start, start_in,
+    synchronize, synchronize_fully, wait_for,
 };
 use crate::support::server::{Server, request, wait_until};
 
@@ -48,6 +48,39 @@ fn a_backlog_on_disk_is_delivered_in_order() {
     observe(&servers[1]);
     servers[0].wait_for_info("region_backlog_disk_bytes", 0);
     assert_eq!(servers[1].info("region_full_syncs"), 0);
+}
+
+#[test]
+fn a_backlog_on_disk_outlasts_a_restart() {
+    // An eighth of `maxmemory` is in memory.
+    let limits = ["--maxmemory", "32mb", "--region-catch-up-timeout", "0"];
+    for (append_only, save) in [("no", "save"), ("yes", "bgrewriteaof"), ("yes", "ping")] {
+        let listed = format!("{UNREACHABLE}=127.0.0.1:1");
+        let options =
+            [&limits[..], &["--appendonly", append_only, "--region-peers", &listed]].concat();
+        let servers = ["a", "b"].map(|name| start(name, &options));
+        run_all(&servers[0], "setbit bits 0 1; ts.add series 1 1");
+        synchronize_fully(&servers);
+        partition(&servers);
+        for (server, at) in servers.iter().zip([2, 3]) {
+            run_all(server, &format!("setbit bits {at} 1; ts.add series {at} {at}"));
+            let mut client = server.connect();
+            for _ in 0..60 {
+                client.call(&["set", "padding", &"x".repeat(100_000)]);
+            }
+            server.wait_for_info_that("region_backlog_disk_bytes", |bytes| bytes > 0);
+            run(server, save);
+            server.wait_for_info("aof_rewrite_in_progress", 0);
+        }
+        let mut names = ["a", "b"].into_iter();
+        let servers = servers.map(|one| start_in(one.kill(), names.next().unwrap(), &options));
+        synchronize_fully(&servers);
+        for server in &servers {
+            expect(server, "bitcount bits", "3");
+            expect(server, "ts.range series - +", "1 1 2 2 3 3");
+            assert_eq!(server.info("region_full_syncs"), 0, "{append_only} {save}");
+        }
+    }
 }
 
 #[test]

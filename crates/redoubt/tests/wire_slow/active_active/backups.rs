@@ -28,10 +28,9 @@ fn a_restored_rdb_file_has_no_region_state() {
         run(&servers[1], line);
     }
     synchronize(&servers);
-    // The backup ends with unconfirmed writes, and with an expired key that waits for the unreachable region.
+    // The backup ends with unconfirmed writes, and with an expired key that is not deleted yet.
     partition(&servers);
-    servers[0].connect().set("region-peers", &format!("b=127.0.0.1:{}", servers[1].port));
-    wait_for(&servers[0], "info region", "does not list");
+    run(&servers[0], "debug set-active-expire 0");
     for line in ["del doomed", "incr count", "copy list list db 3", "pexpire expired 50"] {
         run(&servers[0], line);
     }

@@ -10,6 +10,7 @@ use engine::keys::KeyLocation;
 use keyspace::DbId;
 use peering::Peering;
 use spec::{CommandSpec, Flag, Group};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use testnode::{ArgGenerator, TestNode};
@@ -92,7 +93,12 @@ fn take_operations(server: &TestNode) -> BTreeSet<(Vec<u8>, Name)> {
     let update = journal.export(&SLOTS).unwrap();
     for entry in entries(&update.entries) {
         let operation = Operation::decode(&entry).unwrap();
-        for (name, change) in &operation.changes {
+        for (name, change) in &operation.changes().map(Cow::into_owned).collect::<Vec<_>>() {
+            if *change == Change::Flush {
+                named.extend(KEYS.map(|key| (key.as_bytes().to_vec(), name.clone())));
+            } else if matches!(change, Change::ObservedExpiry(_)) {
+                continue;
+            }
             let expiry = matches!(change, Change::Set { .. }).then(|| Tag::Expiry.name());
             let names = expiry.into_iter().chain([name.clone()]);
             named.extend(names.map(|name| (operation.id.key.to_vec(), name)));

@@ -1,6 +1,8 @@
 //! Regions at their memory limit.
 
-use crate::support::active_active::{expect, partition, run, shown, start, synchronize, wait_for};
+use crate::support::active_active::{
+    expect, partition, run, shown, start, synchronize, synchronize_fully, wait_for,
+};
 use crate::support::cluster;
 use crate::support::server::{Server, wait_until};
 
@@ -63,13 +65,54 @@ fn deleted_and_expired_keys_do_not_fill_the_memory_during_a_partition() {
     server.connect().set("region-catch-up-timeout", "0");
     let strings = "for i = 1, 5000 do redis.call('set', i, 1) redis.call('del', i) end";
     server.connect().call(&["eval", strings, "0"]);
-    run(server, "set session 1 px 1");
+    run(server, "set session 1 px 100");
+    wait_for(server, "dbsize", "0");
+    run(server, "set last 1");
     // Another set of peers causes a sweep, after which the number of records is exact.
     server.connect().set("region-peers", "other=127.0.0.1:1");
     server.wait_for_info_that("region_records", |records| (1..100).contains(&records));
-    expect(server, "dbsize", "1");
-    server.connect().set("maxmemory", "1");
-    wait_for(server, "dbsize", "0");
+}
+
+#[test]
+fn a_region_that_cannot_evict_stops_merging_above_its_limit() {
+    let servers = [start("a", &[]), start("b", &[])];
+    synchronize(&servers);
+    let limit = servers[1].info("used_memory") + (2 << 20);
+    servers[1].connect().set("maxmemory", &limit.to_string());
+    let (mut client, value) = (servers[0].connect(), "x".repeat(100_000));
+    for key in 0..400 {
+        client.call(&["set", &key.to_string(), &value]);
+    }
+    wait_for(&servers[0], "info region", "the peer is out of memory");
+    expect(&servers[0], "region wait 1 100", "0");
+    let keys: u64 = run(&servers[1], "dbsize").parse().unwrap();
+    assert!(keys < 200, "{keys} keys");
+    servers[1].connect().set("maxmemory", "0");
+    synchronize(&servers);
+    expect(&servers[1], "dbsize", "400");
+}
+
+#[test]
+fn full_caches_evict_mostly_the_same_keys_after_a_partition() {
+    const KEYS: u64 = 3_000;
+    let servers =
+        ["a", "b", "c"].map(|name| start(name, &["--maxmemory-policy", "allkeys-random"]));
+    for (region, server) in servers.iter().enumerate() {
+        let fill = "for i = 1, ARGV[2] do redis.call('set', ARGV[1] .. ':' .. i, string.rep('x', 4000)) end";
+        server.connect().call(&["eval", fill, "0", &region.to_string(), &KEYS.to_string()]);
+    }
+    // Each region now has to evict two thirds of the same keys, before it receives the evictions of the others.
+    synchronize_fully(&servers);
+    partition(&servers);
+    for server in &servers {
+        let limit = server.info("used_memory") - 2 * KEYS * 4_096;
+        server.connect().set("maxmemory", &limit.to_string());
+        server.wait_for_info_that("evicted_keys", |count| count > KEYS);
+    }
+    synchronize(&servers);
+    // With independent choices, a ninth of the capacity would remain.
+    let keys: u64 = run(&servers[0], "dbsize").parse().unwrap();
+    assert!(keys > KEYS / 3, "{keys} keys remain");
 }
 
 #[test]

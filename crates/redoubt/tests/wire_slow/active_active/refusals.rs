@@ -93,6 +93,35 @@ fn two_deployments_do_not_overwrite_each_other() {
 }
 
 #[test]
+fn regions_that_have_split_do_not_overwrite_each_other() {
+    let servers = regions(4);
+    run(&servers[0], "set common 1");
+    synchronize_fully(&servers);
+    for (own, other, name) in [(0, 1, "b"), (1, 0, "a"), (2, 3, "d"), (3, 2, "c")] {
+        servers[own]
+            .connect()
+            .set("region-peers", &format!("{name}=127.0.0.1:{}", servers[other].port));
+    }
+    for (pair, key) in servers.chunks(2).zip(["first", "second"]) {
+        for server in pair {
+            wait_until(|| !run(server, "info region").contains("region_peer1"), String::new);
+        }
+        run(&pair[0], &format!("set {key} 1"));
+        expect(&pair[0], "region wait 1 0", "1");
+        for server in pair {
+            server.wait_for_info("region_records", 0);
+        }
+    }
+    connect(&servers);
+    for (pair, keys) in servers.chunks(2).zip(["1 1 nil", "1 nil 1"]) {
+        for server in pair {
+            wait_for(server, "info region", "split from this one");
+            expect(server, "mget common first second", keys);
+        }
+    }
+}
+
+#[test]
 fn contradictory_settings_are_refused() {
     for (options, cause) in [
         (&["--region-peers", "b=h:1"][..], "requires region-name"),
@@ -115,6 +144,7 @@ fn what_cannot_be_replicated_is_refused() {
     expect(&server, "select 536870912", "ERR DB index is out of range");
     expect(&server, "region frame 1 garbage", "ERR malformed request");
     expect(&server, "region sync 2 garbage", "ERR malformed request");
+    expect(&server, "region sync 3 garbage", "ERR malformed request");
     assert!(
         run(&server, "region sync 1 garbage").contains("when all regions run the same release")
     );

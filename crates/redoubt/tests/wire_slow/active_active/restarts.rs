@@ -1,22 +1,16 @@
 //! A region that has lost data must not destroy confirmed data in the others.
 
 use crate::support::active_active::{
-    attempt, connect, expect, partition, regions, run, shown, start, start_in, synchronize,
-    synchronize_fully, wait_for,
+    attempt, connect, expect, partition, regions, run, run_all, shown, start, start_in,
+    synchronize, synchronize_fully, wait_for,
 };
-use crate::support::server::{Process, Server, wait_until};
+use crate::support::server::{Process, Server, request, wait_until};
 use crate::support::{backup, cluster};
 use std::fs;
 use tempfile::TempDir;
 
 const TIMEOUT: &str = "--region-catch-up-timeout";
 const LOADING: &str = "LOADING Redis is loading the dataset in memory";
-
-fn run_all(server: &Server, lines: &str) {
-    for line in lines.split("; ") {
-        assert!(!run(server, line).starts_with("ERR"), "{line}");
-    }
-}
 
 fn peer(name: &str, server: &Server) -> String {
     format!("{name}=127.0.0.1:{}", server.port)
@@ -232,4 +226,57 @@ fn a_backup_waits_until_the_region_has_caught_up() {
         let verified = backup::backup(&["verify"], store.path());
         assert!(verified.contains(" 1 key"), "{verified}");
     }
+}
+
+#[test]
+fn a_stale_region_repeats_its_edits_and_pops_on_the_confirmed_values() {
+    let (first, dir) = lose_writes(
+        "setbit bits 1 1; bf.add filter a; ts.add series 1 1; rpush jobs 1 2 3",
+        "setbit bits 2 1; bf.add filter b; ts.add series 2 2; rpush jobs 4",
+    );
+    let servers = [first, start_in(dir, "b", &[])];
+    run_all(&servers[1], "setbit bits 3 1; setbit bits 4 1; bf.add filter c; ts.add series 3 3");
+    expect(&servers[1], "lpop jobs 2", "1 2");
+    let mut client = servers[1].connect();
+    synchronize_fully(&servers);
+    for server in &servers {
+        expect(server, "bitcount bits", "4");
+        expect(server, "bf.mexists filter a b c", "1 1 1");
+        expect(server, "ts.range series - +", "1 1 2 2 3 3");
+        expect(server, "lrange jobs 0 -1", "3 4");
+    }
+    assert_eq!(shown(&client.call(&["region", "wait", "1", "0"])), "1");
+}
+
+#[test]
+fn no_wait_confirms_a_deletion_that_a_full_sync_has_undone() {
+    let (first, dir) = lose_writes("set key old", "set key new");
+    let servers = [first, start_in(dir, "b", &[])];
+    let mut client = servers[1].connect();
+    assert_eq!(shown(&client.call(&["del", "key"])), "1");
+    client.send(&request(&["region", "wait", "1", "0"]));
+    wait_for(&servers[1], "client list", "cmd=region|wait");
+    connect(&servers);
+    assert_eq!(client.rest(), b"");
+    expect(&servers[1], "get key", "new");
+}
+
+#[test]
+fn a_wrong_clock_does_not_outlast_its_correction() {
+    let wrong = start("b", &["--debug-clock-offset", "7200000"]);
+    partition(std::slice::from_ref(&wrong));
+    wrong.connect().set("region-catch-up-timeout", "0");
+    run_all(&wrong, "set early 1; save");
+    let servers = [start("a", &[]), start_in(wrong.kill(), "b", &[])];
+    synchronize(&servers);
+    partition(&servers);
+    // A clock that is ahead advances only by counting writes.
+    for (first, second) in [(0, 1), (1, 0)] {
+        let busy = "for i = 1, 50000 do redis.call('set', 'other', i) end";
+        servers[first].connect().call(&["eval", busy, "0"]);
+        run(&servers[first], &format!("set key{first} first"));
+        run(&servers[second], &format!("set key{first} second"));
+    }
+    synchronize(&servers);
+    expect(&servers[0], "mget key0 key1 early", "second second 1");
 }

@@ -9,8 +9,9 @@ use spec::{
     Arg, Category, CommandSpec, EndpointRoute, Flag, Group, KeyFlag, KeySpec, ReplyJoin, ReplyShape,
 };
 
-/// The version of the protocol between regions.
-const PROTOCOL_VERSION: i64 = 2;
+/// The version of the protocol between regions, and the earlier one that is still supported.
+const PROTOCOL_VERSION: i64 = 3;
+const OLD_PROTOCOL_VERSION: i64 = 2;
 
 /// REGION.
 pub const REGION: Command = Command {
@@ -216,14 +217,15 @@ fn wait(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn sync(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let version = args.integer()?;
-    if version != PROTOCOL_VERSION {
+    let is_old = version == OLD_PROTOCOL_VERSION;
+    if version != PROTOCOL_VERSION && !is_old {
         return Err(CommandError::Text(format!(
             "ERR unsupported protocol version {version}; this server supports version {PROTOCOL_VERSION}. Replication resumes \
              when all regions run the same release"
         )));
     }
-    let greeting = args.bytes()?.to_vec();
-    submit(cx, args, PeeringRequest::Sync(greeting))
+    let bytes = args.bytes()?.to_vec();
+    submit(cx, args, PeeringRequest::Sync { is_old, bytes })
 }
 
 fn frame(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

@@ -128,7 +128,8 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if approximate || !is_verbatim {
         rewritten.extend(words.iter().map(|&word| Cow::Borrowed(word)));
     }
-    cx.keys.declare(key, || [Element::LastId, Element::Entry(id)].map(Change::Assign));
+    // Another region appends the entry if it precedes the last ID, and otherwise rebuilds a block.
+    cx.keys.declare(key, || [Element::Entry(id), Element::LastId].map(Change::Assign));
     let edited = cx.keys.edit_or_create::<Stream, _>(key, |stream| {
         stream.add(id, fields, limits).map_err(refused)?;
         if let Some((producer, message)) = sent {

@@ -3,10 +3,14 @@
 use super::key::{ALWAYS, StoredKey, time_bytes};
 use crate::data::image;
 use crate::event::Event;
+use activeactive::store::NewValue;
 use activeactive::{Name, Tag, position};
 use base::Millis;
 use values::list::End;
 use values::{Collection, Hash, List, ListLimits, ListRef, Set, SortedSet};
+
+/// The number of positions that a pass over a list holds.
+const POSITIONS_COPIED: usize = 1_024;
 
 /// Inserts `element` before `index`, which may be the length of the list.
 pub(super) fn insert(list: &mut List, index: usize, element: &[u8], limits: ListLimits) {
@@ -29,6 +33,10 @@ pub(super) fn to_vec(list: Option<ListRef<'_>>) -> Vec<Vec<u8>> {
         });
     }
     elements
+}
+
+fn score_of(text: &[u8]) -> f64 {
+    activeactive::parse_float(text).filter(|score| !score.is_nan()).unwrap_or(0.0)
 }
 
 /// Returns the index of `position`, or the index at which it belongs. Most changes are near an end, where access is
@@ -61,34 +69,66 @@ impl StoredKey<'_> {
     }
 
     pub(super) fn member_expiry(&self, member: &[u8]) -> Option<Millis> {
+        if !self.has_member_expiries() {
+            return None;
+        }
         let of_field = self.view::<Hash>().and_then(|hash| hash.expire_at(member, ALWAYS)?);
         of_field
             .or_else(|| self.view::<Set>()?.expire_at(member))
             .or_else(|| self.view::<SortedSet>()?.expire_at(member))
     }
 
-    /// Returns the fields or members, and their expiry times.
-    pub(super) fn members(&self) -> Vec<(Name, Vec<u8>)> {
-        let mut all = Vec::new();
+    /// Calls `visit` with the fields or members, and their expiry times.
+    pub(super) fn each_member(&self, visit: &mut dyn FnMut(&Name, &[u8])) {
+        let mut digits = (itoa::Buffer::new(), itoa::Buffer::new());
         if let Some(hash) = self.view::<Hash>() {
-            hash.each(|field, value, at| {
-                let field = field.to_vec();
-                all.push((Tag::Field.with(&field), value.to_vec()));
-                all.extend(at.map(|at| (Tag::MemberExpiry.with(&field), time_bytes(at))));
+            return hash.each(|field, value, at| {
+                let field = field.bytes(&mut digits.0);
+                visit(&Tag::Field.with(field), value.bytes(&mut digits.1));
+                if let Some(at) = at {
+                    visit(&Tag::MemberExpiry.with(field), &time_bytes(at));
+                }
             });
-            return all;
         }
         if let Some(set) = self.view::<Set>() {
-            all.extend(set.iter().map(|member| (Tag::Member.with(&member.to_vec()), Vec::new())));
+            for member in set.iter() {
+                visit(&Tag::Member.with(member.bytes(&mut digits.0)), b"");
+            }
         } else if let Some(set) = self.view::<SortedSet>() {
-            let members = set.iter(0..set.len());
-            all.extend(members.map(|(member, score)| {
-                (Tag::Score.with(&member.to_vec()), score.to_string().into_bytes())
-            }));
+            for (member, score) in set.iter(0..set.len()) {
+                visit(&Tag::Score.with(&member.to_vec()), score.to_string().as_bytes());
+            }
         }
-        let expiring = self.entry().into_iter().flat_map(image::expiring_members);
-        all.extend(expiring.map(|(member, at)| (Tag::MemberExpiry.with(member), time_bytes(at))));
-        all
+        for (member, at) in self.entry().into_iter().flat_map(image::expiring_members) {
+            visit(&Tag::MemberExpiry.with(member), &time_bytes(at));
+        }
+    }
+
+    /// Stores `elements` in one edit of the value, if their kind allows that, and returns whether it has. They have one tag, and
+    /// are all assignments or all removals.
+    pub(super) fn store_together(&mut self, elements: &[NewValue<'_>]) -> bool {
+        let Some((first, value)) = elements.first() else { return true };
+        if self.has_member_expiries() || self.node.notifies_subkeys() {
+            return false;
+        }
+        let limits = self.limits();
+        let pairs = elements.iter().map(|(name, value)| (name.suffix(), value.unwrap_or_default()));
+        match (first.tag(), value) {
+            (Tag::Field, Some(_)) => self.edit(Event::HashSet, |hash: &mut Hash| {
+                pairs.for_each(|(field, value)| _ = hash.set(field, value, None, limits.hash));
+            }),
+            (Tag::Member, Some(_)) => self.edit(Event::SetAdd, |set: &mut Set| {
+                pairs.for_each(|(member, _)| _ = set.add(member, limits.set));
+            }),
+            (Tag::Score, Some(_)) => self.edit(Event::SortedSetAdd, |set: &mut SortedSet| {
+                for (member, text) in pairs {
+                    set.insert(member, score_of(text), limits.sorted_set);
+                }
+            }),
+            (Tag::Entry, None) => self.remove_entries(pairs.map(|(id, _)| id)),
+            _ => return false,
+        }
+        true
     }
 
     /// Sets or removes a field or member. An existing one retains its expiry.
@@ -112,11 +152,8 @@ impl StoredKey<'_> {
                 self.edit(Event::SetRemove, |set: &mut Set| _ = set.remove(member));
             }
             (_, Some(text)) => {
-                let score =
-                    std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
-                let score = score.filter(|score| !score.is_nan()).unwrap_or(0.0);
                 self.edit(Event::SortedSetAdd, |set: &mut SortedSet| {
-                    set.insert(member, score, limits.sorted_set);
+                    set.insert(member, score_of(text), limits.sorted_set);
                     if at.is_some() {
                         set.set_expire_at(member, at);
                     }
@@ -147,12 +184,25 @@ impl StoredKey<'_> {
         self.view::<List>()?.get(index?)
     }
 
-    pub(super) fn items(&self) -> Vec<(Name, Vec<u8>)> {
-        let mut stored = to_vec(self.positions()).into_iter();
-        let item = |(index, value)| {
-            (Tag::Item.with(&stored.next().unwrap_or_else(|| position::implicit(index))), value)
-        };
-        to_vec(self.view::<List>()).into_iter().enumerate().map(item).collect()
+    pub(super) fn each_item(&self, visit: &mut dyn FnMut(&Name, &[u8])) {
+        let Some(list) = self.view::<List>() else { return };
+        let mut digits = itoa::Buffer::new();
+        // Only a part of the positions is copied at a time.
+        for start in (0..list.len()).step_by(POSITIONS_COPIED) {
+            let mut names = Vec::with_capacity(POSITIONS_COPIED.min(list.len()));
+            if let Some(stored) = self.positions().filter(|stored| start < stored.len()) {
+                stored.walk(start, |position| {
+                    names.push(Tag::Item.with(position.bytes(&mut digits)));
+                    names.len() < POSITIONS_COPIED
+                });
+            }
+            let implicit = start + names.len()..list.len().min(start + POSITIONS_COPIED);
+            names.extend(implicit.map(|index| Tag::Item.with(&position::implicit(index))));
+            let mut names = names.iter();
+            list.walk(start, |element| {
+                names.next().map(|name| visit(name, element.bytes(&mut digits))).is_some()
+            });
+        }
     }
 
     pub(super) fn set_item(&mut self, position: &[u8], value: Option<&[u8]>) {

@@ -14,18 +14,23 @@ use crate::telemetry::access_flags;
 use activeactive::journal::Transaction;
 use activeactive::operation::Origin;
 use activeactive::patch::Step;
-use activeactive::{Assignment, Key, KeyId, Kind, Name, Stamp, Tag, Write};
+use activeactive::store::{self, WriteVisitor};
+use activeactive::{Assignment, Key, KeyId, Kind, Name, RecordForm, Stamp, Tag, Write};
 use base::Millis;
 use keyspace::{DbId, DbKind, Entry, ReadError, Shard, StoredEntry};
 use rdb::{Encoder, payload};
 use smallvec::SmallVec;
 use structures::NewValue;
-use values::Hash;
 use values::list::End;
-use values::{Boxed, List, ListRef, Object, Relink};
+use values::{
+    Boxed, Hash, HashRef, List, ListRef, Object, Relink, Set, SetRef, SortedSet, SortedSetRef,
+    Stream,
+};
 
 /// The capacity that most patches need.
 const PATCH_BYTES_MIN: usize = 128;
+/// The number of writes up to which their elements are always read one by one.
+const SEARCHED_ELEMENTS_MAX: usize = 32;
 /// The time at which no field has expired yet.
 pub(super) const ALWAYS: Millis = Millis(0);
 
@@ -148,6 +153,28 @@ impl<'a> StoredKey<'a> {
         }
     }
 
+    /// Makes the deletion of all keys of this database in `slots` an operation of this region. They must be in the key's shard.
+    pub fn originate_flush(&mut self, slots: impl Iterator<Item = u16>) {
+        let Some(transaction) = self.transaction.take() else { return };
+        let start = transaction.entries.len();
+        for slot in slots {
+            let origin = self.node.journal().begin(transaction, slot, base::clock::unix_us());
+            activeactive::key::record_flush(
+                slot,
+                self.db.number(),
+                &origin,
+                &mut transaction.entries,
+            );
+        }
+        self.add_to_patch(Step::Operations(&transaction.entries[start..]));
+        self.transaction = Some(transaction);
+    }
+
+    /// Returns whether some field or member may have an expiry.
+    pub fn has_member_expiries(&self) -> bool {
+        self.entry().and_then(values::expiry_index::next_field_expiry).is_some()
+    }
+
     fn log(&mut self, step: Step<'_>) {
         if !self.is_recording {
             self.add_to_patch(step);
@@ -156,7 +183,7 @@ impl<'a> StoredKey<'a> {
     }
 
     #[inline]
-    fn add_to_patch(&mut self, step: Step<'_>) {
+    pub(super) fn add_to_patch(&mut self, step: Step<'_>) {
         let patch = self.patch.get_or_insert_default();
         if self.is_logged {
             patch.reserve(PATCH_BYTES_MIN);
@@ -170,6 +197,9 @@ impl<'a> StoredKey<'a> {
             Step::Delete => self.delete_value(),
             Step::SetRecord(name, record) => self.store_record(name, record),
             Step::SetAssignment(assignment) => self.store_assignment(assignment),
+            Step::ExtendHistory(command) => self.append_command(command),
+            Step::ExpandHistory => self.expand_records(),
+            Step::ClearRecords => _ = self.discard(self.records_db),
             Step::Splice(index, count, positions) => self.splice(index, count, positions),
             Step::StorePositions(len) => self.number(len),
             Step::Writes(origin, writes) => {
@@ -177,14 +207,17 @@ impl<'a> StoredKey<'a> {
                 self.record_writes(origin, writes, &mut entry);
                 // The journal of an imported slot arrives after its keys.
                 if self.db.kind() == DbKind::Client {
-                    self.node.journal().replay(origin.stamp.writer, &entry);
+                    self.node.journal().replay(&entry);
                 }
             }
             Step::Seen(stamp) if self.db.kind() == DbKind::Client => {
                 self.written_at = Some(Millis(stamp.time / 1000));
                 self.node.journal().skip(self.location.slot.0, stamp);
             }
-            Step::Seen(_) => {}
+            Step::Operations(entries) if self.db.kind() == DbKind::Client => {
+                self.node.journal().replay(entries);
+            }
+            Step::Seen(_) | Step::Operations(_) => {}
         }
     }
 
@@ -428,22 +461,86 @@ impl Key for StoredKey<'_> {
         }
     }
 
-    fn elements(&self) -> Vec<(Name, Vec<u8>)> {
-        let mut elements = match self.kind() {
-            None | Some(Kind::String | Kind::Whole) => Vec::new(),
-            Some(Kind::Hash | Kind::Set | Kind::SortedSet) => self.members(),
-            Some(Kind::List) => self.items(),
-            Some(Kind::Stream) => self.stream_elements(),
+    fn read(&self, name: &Name, visit: &mut dyn FnMut(&[u8])) -> bool {
+        let found = match name.tag() {
+            Tag::Field => self
+                .view::<Hash>()
+                .and_then(|hash| hash.get(name.suffix(), ALWAYS))
+                .map(|value| visit(value.bytes(&mut itoa::Buffer::new()))),
+            _ => self.get(name).map(|value| visit(&value)),
         };
-        let single = [Tag::String, Tag::Whole, Tag::LastId, Tag::Expiry].map(Tag::name);
-        elements.extend(
-            single.into_iter().filter_map(|name| self.get(&name).map(|value| (name, value))),
-        );
-        elements
+        found.is_some()
+    }
+
+    fn read_assigned(&self, writes: &[(Name, Write)], visit: &mut WriteVisitor<'_>) {
+        let mut writes = writes.iter().peekable();
+        // A command that stores an entire value names the elements in their order. One pass then saves a search for each.
+        if writes.len() > SEARCHED_ELEMENTS_MAX && writes.len() >= self.size() {
+            self.each_element(&mut |element, value| {
+                while let Some((name, write)) = writes.next_if(|(_, write)| *write != Write::Assign)
+                {
+                    visit(name, write, None);
+                }
+                if let Some((name, write)) = writes.next_if(|(name, _)| name == element) {
+                    visit(name, write, Some(value));
+                }
+            });
+        }
+        let hash = self.view::<Hash>();
+        let mut digits = itoa::Buffer::new();
+        for (name, write) in writes {
+            match (write, name.tag(), hash) {
+                (Write::Assign, Tag::Field, Some(hash)) => {
+                    let value = hash.get(name.suffix(), ALWAYS);
+                    visit(name, write, value.map(|value| value.bytes(&mut digits)));
+                }
+                (Write::Assign, ..) => visit(name, write, self.get(name).as_deref()),
+                _ => visit(name, write, None),
+            }
+        }
+    }
+
+    fn size(&self) -> usize {
+        match self.kind() {
+            None | Some(Kind::String | Kind::Whole) => None,
+            Some(Kind::Hash) => self.view::<Hash>().map(HashRef::len),
+            Some(Kind::Set) => self.view::<Set>().map(SetRef::len),
+            Some(Kind::SortedSet) => self.view::<SortedSet>().map(SortedSetRef::len),
+            Some(Kind::List) => self.view::<List>().map(ListRef::len),
+            Some(Kind::Stream) => self.view::<Stream>().and_then(|one| one.len().try_into().ok()),
+        }
+        .unwrap_or(0)
+    }
+
+    fn each_element(&self, visit: &mut dyn FnMut(&Name, &[u8])) {
+        match self.kind() {
+            None | Some(Kind::String | Kind::Whole) => {}
+            Some(Kind::Hash | Kind::Set | Kind::SortedSet) => self.each_member(visit),
+            Some(Kind::List) => self.each_item(visit),
+            Some(Kind::Stream) => self.each_stream_element(visit),
+        }
+        for name in [Tag::String, Tag::Whole, Tag::LastId, Tag::Expiry].map(Tag::name) {
+            self.read(&name, &mut |value| visit(&name, value));
+        }
     }
 
     fn set(&mut self, name: &Name, value: Option<&[u8]>) {
         self.log(Step::Set(name, value));
+    }
+
+    fn set_all(&mut self, elements: &[store::NewValue<'_>]) {
+        let kind_of = |(name, value): &store::NewValue<'_>| (name.tag(), value.is_some());
+        for run in elements.chunk_by(|left, right| kind_of(left) == kind_of(right)) {
+            if run.len() > 1 && self.store_together(run) {
+                for (name, value) in run {
+                    self.add_to_patch(Step::Set(name, *value));
+                }
+            } else {
+                for (name, value) in run {
+                    self.set(name, *value);
+                }
+            }
+        }
     }
 
     fn delete(&mut self) {
@@ -456,8 +553,8 @@ impl Key for StoredKey<'_> {
         self.find_record(name)
     }
 
-    fn record_names(&self) -> Vec<Name> {
-        self.list_records()
+    fn each_record(&self, visit: &mut dyn FnMut(&Name, &[u8])) {
+        self.visit_records(visit);
     }
 
     fn set_record(&mut self, name: &Name, record: Option<&[u8]>) {
@@ -466,12 +563,38 @@ impl Key for StoredKey<'_> {
         }
     }
 
+    fn clear_records(&mut self) {
+        // A replica may still have records that this node has swept, but those are confirmed.
+        if self.find(self.records_db).is_some() {
+            self.log(Step::ClearRecords);
+        }
+    }
+
+    fn record_form(&self) -> RecordForm {
+        self.form_of_records()
+    }
+
+    fn extend_history(&mut self, command: &[u8]) {
+        self.log(Step::ExtendHistory(command));
+    }
+
+    fn expand_history(&mut self) {
+        if self.has_history() {
+            self.log(Step::ExpandHistory);
+        }
+    }
+
     fn replace_records(
         &mut self,
         assignment: Assignment,
         is_observed: &dyn Fn(Stamp) -> bool,
     ) -> bool {
-        let is_superseded = |entry| assignment_of(entry).is_some_and(|old| is_observed(old.stamp));
+        let is_superseded = |entry| match assignment_of(entry) {
+            Some(old) => is_observed(old.stamp),
+            None => {
+                matches!(self.record_form(), RecordForm::History { last, .. } if is_observed(last))
+            }
+        };
         let is_replaced = self.find(self.records_db).is_none_or(is_superseded);
         if is_replaced {
             self.log(Step::SetAssignment(assignment));

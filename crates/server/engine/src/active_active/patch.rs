@@ -3,20 +3,19 @@
 use super::key::StoredKey;
 use crate::context::Context;
 use crate::error::{CommandError, CommandResult};
+use crate::journal::FileSpool;
 use crate::keys::KeyLocation;
-use activeactive::backlog::{NoSpool, Space};
 use activeactive::codec::{Codec, Malformed};
 use activeactive::journal::Update;
 use activeactive::patch::{self, Step};
 use keyspace::DbKind;
 
-/// The size of the backlog that is retained while an append-only file is loaded.
-const LOADED_BACKLOG: Space = Space { memory: 64 << 20, disk: 0 };
-
 fn apply(key: &mut StoredKey<'_>, patch: &[u8]) -> Result<(), Malformed> {
     patch::read(patch, |step| {
         // A node that missed the start of the journal, as under an earlier release, needs a full sync.
-        if matches!(step, Step::Writes(..) | Step::Seen(_)) && !key.node.journal().is_in_use() {
+        if matches!(step, Step::Writes(..) | Step::Seen(_) | Step::Operations(_))
+            && !key.node.journal().is_in_use()
+        {
             return Err(Malformed);
         }
         key.perform(step);
@@ -39,7 +38,10 @@ impl Context<'_> {
         self.effects.changed_silently();
         self.effects.announce(node, (db, key), &events);
         if node.is_staging() && db.kind() == DbKind::Client {
-            node.journal().trim(&mut NoSpool, LOADED_BACKLOG, None);
+            // No other thread moves the backlog of a file that is being loaded to disk.
+            let mut spool = FileSpool::new(node);
+            let limits = spool.limits();
+            node.journal().trim(&mut spool, limits, None);
         }
         applied.map_err(|_| CommandError::text("ERR Cannot apply the patch: it is malformed"))
     }
@@ -65,7 +67,7 @@ impl Context<'_> {
         if node.is_staging() {
             let marks = journal.marks();
             for index in journal.due_partitions() {
-                node.sweep_records((index, &mut node.data().keyspace().lock(index)), &marks);
+                node.sweep_records((index, &mut node.data().keyspace().lock(index)), &marks, 0);
             }
         }
         Ok(())

@@ -8,9 +8,11 @@ use crate::event::Event;
 use activeactive::codec::{put_bytes, take_bytes};
 use activeactive::{Name, Tag};
 use values::Stream;
-use values::stream::{Entry, Group, Limits, StreamId};
+use values::stream::{Entry, Group, Limits, StreamId, Trim, TrimTo};
 
 const ID_BYTES: usize = 16;
+/// The capacity that most entries need.
+const ENTRY_BYTES_RESERVED: usize = 128;
 
 fn id_of(bytes: &[u8]) -> Option<StreamId> {
     let (ms, seq) = bytes.split_first_chunk()?;
@@ -18,10 +20,11 @@ fn id_of(bytes: &[u8]) -> Option<StreamId> {
 }
 
 fn encode(entry: &Entry<'_>) -> Vec<u8> {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(ENTRY_BYTES_RESERVED);
+    let mut digits = itoa::Buffer::new();
     for (field, value) in entry.fields() {
-        put_bytes(&mut bytes, &field.to_vec());
-        put_bytes(&mut bytes, &value.to_vec());
+        put_bytes(&mut bytes, field.bytes(&mut digits));
+        put_bytes(&mut bytes, value.bytes(&mut digits));
     }
     bytes
 }
@@ -46,7 +49,7 @@ fn acknowledged(stream: &Stream, group: &Group) -> Vec<u8> {
 
 /// Adds an entry from another region. A group that has already read past its ID still gets it.
 fn add_entry(stream: &mut Stream, id: StreamId, pairs: &[&[u8]], limits: Limits) {
-    let is_new = !stream.delete(id);
+    let is_new = id > stream.last_id || !stream.delete(id);
     if stream.insert(id, pairs, limits).is_err() || !is_new {
         return;
     }
@@ -96,16 +99,32 @@ impl StoredKey<'_> {
         Some(all.map(|id| Tag::Entry.with(&id.to_be_bytes())).collect())
     }
 
-    /// Returns the entries and groups.
-    pub(super) fn stream_elements(&self) -> Vec<(Name, Vec<u8>)> {
-        let Some(stream) = self.view::<Stream>() else { return Vec::new() };
-        let entries = stream.range(StreamId::MIN, StreamId::MAX);
-        let entries =
-            entries.map(|entry| (Tag::Entry.with(&entry.id.to_be_bytes()), encode(&entry)));
-        let groups = stream.groups().iter();
-        entries
-            .chain(groups.map(|(name, group)| (Tag::Group.with(name), acknowledged(stream, group))))
-            .collect()
+    /// Calls `visit` with the entries and groups.
+    pub(super) fn each_stream_element(&self, visit: &mut dyn FnMut(&Name, &[u8])) {
+        let Some(stream) = self.view::<Stream>() else { return };
+        for entry in stream.range(StreamId::MIN, StreamId::MAX) {
+            visit(&Tag::Entry.with(&entry.id.to_be_bytes()), &encode(&entry));
+        }
+        for (name, group) in stream.groups() {
+            visit(&Tag::Group.with(name), &acknowledged(stream, group));
+        }
+    }
+
+    /// Removes the entries with the encoded `ids`.
+    pub(super) fn remove_entries<'i>(&mut self, ids: impl Iterator<Item = &'i [u8]>) {
+        let Some(stream) = self.view::<Stream>() else { return };
+        let ids: Vec<StreamId> = ids.filter_map(id_of).collect();
+        let oldest = || stream.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id);
+        let is_trim = ids.len() > 1 && oldest().take(ids.len()).eq(ids.iter().copied());
+        self.edit(Event::StreamDelete, |stream: &mut Stream| match ids.last() {
+            // This frees entire blocks, with the same result.
+            Some(last) if is_trim => {
+                let to = TrimTo::Len(stream.len() - ids.len() as u64);
+                stream.trim(Trim { to, approximate: false, limit: None });
+                stream.max_deleted_id = stream.max_deleted_id.max(*last);
+            }
+            _ => ids.iter().for_each(|id| _ = stream.delete(*id)),
+        });
     }
 
     pub(super) fn set_in_stream(&mut self, tag: Tag, suffix: &[u8], value: Option<&[u8]>) {
@@ -122,10 +141,7 @@ impl StoredKey<'_> {
                 let Some((id, pairs)) = id_of(suffix).zip(decode(value)) else { return };
                 self.edit(Event::StreamAdd, |stream| add_entry(stream, id, &pairs, limits));
             }
-            (Tag::Entry, None) if exists => {
-                let id = id_of(suffix).unwrap_or_default();
-                self.edit(Event::StreamDelete, |stream: &mut Stream| _ = stream.delete(id));
-            }
+            (Tag::Entry, None) => self.remove_entries([suffix].into_iter()),
             (Tag::LastId, Some(value)) if id_of(value) != last_id => {
                 self.edit(Event::StreamSetId, |stream: &mut Stream| {
                     let last = stream.last().map(|entry| entry.id);

@@ -3,17 +3,19 @@
 //! The deletions are not logged: each node derives them from the marks in its own journal.
 
 use super::key::StoredKey;
-use super::records::assignment_of;
+use super::records::{HISTORY_LIMITS, assignment_of};
 use crate::keys::{KeyLocation, view};
 use crate::node::Node;
-use activeactive::key::{Sweep, Verdict};
-use activeactive::{Marks, Name, SlotMap};
+use activeactive::history::Command;
+use activeactive::key::{Sweep, Times, Verdict};
+use activeactive::{Key, Marks, Name, SlotMap, Tag, Write};
 use keyspace::{DbId, DbOwner, Keyspace, Shard, Slot, StoredEntry};
 use smallvec::SmallVec;
-use values::{Hash, HashRef};
+use values::list::End;
+use values::{Hash, HashRef, List, ListRef};
 
-/// An element whose disputed value a primary must propose to the other regions.
-pub type Disputed = (DbId, Vec<u8>, Name);
+/// A key, and the writes with which a primary proposes its disputed values to the other regions.
+pub type Disputed = (DbId, Vec<u8>, Vec<(Name, Write)>);
 
 type Verdicts = Vec<(Name, Verdict)>;
 
@@ -26,6 +28,8 @@ struct Findings {
     confirmed: Vec<(DbId, SmallVec<[u8; 40]>)>,
     /// The keys with some records to change.
     changed: Vec<(DbId, Vec<u8>, Verdicts)>,
+    /// The keys whose histories start with confirmed commands, and the number of those.
+    shortened: Vec<(DbId, Vec<u8>, usize)>,
 }
 
 impl Node {
@@ -34,11 +38,14 @@ impl Node {
         &self,
         (index, shard): (u16, &mut Shard),
         marks: &SlotMap<Marks>,
+        horizon_us: u64,
     ) -> Vec<Disputed> {
         let (mut sweep, mut disputed) = (Sweep::default(), Vec::new());
         // The cleared entries of a running snapshot would have to be saved while the shard is locked.
         let may_clear = self.data().keyspace().scans() == 0;
-        let Findings { emptied, confirmed, changed } = examine(shard, marks, may_clear, &mut sweep);
+        let times = Times { now_us: base::clock::unix_us(), horizon_us };
+        let Findings { emptied, confirmed, changed, shortened } =
+            examine(shard, marks, times, may_clear, &mut sweep);
         for db in emptied {
             drop(shard.clear(db));
         }
@@ -47,15 +54,29 @@ impl Node {
                 self.memory().lazyfree().entry(entry, true);
             }
         }
+        for (db, key, count) in shortened {
+            let mut stored = StoredKey::new(self, shard, (db.base(), &key), KeyLocation::of(&key));
+            stored.edit_in::<List>(db, |commands| {
+                commands.remove_at(End::Left, count, HISTORY_LIMITS);
+            });
+        }
         for (db, key, verdicts) in changed {
             let mut stored = StoredKey::new(self, shard, (db.base(), &key), KeyLocation::of(&key));
+            let mut proposals = Vec::new();
             for (name, verdict) in verdicts {
                 match verdict {
+                    Verdict::ProposeIfDocument if !stored.is_document() => {}
                     Verdict::Retain => {}
                     Verdict::Replace(record) => stored.store_record(&name, Some(&record)),
                     Verdict::Delete => stored.store_record(&name, None),
-                    Verdict::Propose => disputed.push((db.base(), key.clone(), name)),
+                    Verdict::Propose | Verdict::ProposeIfDocument => {
+                        proposals.push((name, Write::ProposeDigest));
+                    }
                 }
+            }
+            if !proposals.is_empty() {
+                proposals.sort_by(|left, right| left.0.cmp(&right.0));
+                disputed.push((db.base(), key, proposals));
             }
         }
         self.journal().finish_sweep(index, sweep);
@@ -63,7 +84,13 @@ impl Node {
     }
 }
 
-fn examine(shard: &Shard, marks: &SlotMap<Marks>, may_clear: bool, sweep: &mut Sweep) -> Findings {
+fn examine(
+    shard: &Shard,
+    marks: &SlotMap<Marks>,
+    times: Times,
+    may_clear: bool,
+    sweep: &mut Sweep,
+) -> Findings {
     let (mut findings, mut verdicts) = (Findings::default(), Vec::new());
     let uniform = marks.values().next().filter(|_| marks.values().nth(1).is_none());
     let has_records = |db: DbId| db == db.base().records() && db.owner() == DbOwner::Clients;
@@ -71,10 +98,17 @@ fn examine(shard: &Shard, marks: &SlotMap<Marks>, may_clear: bool, sweep: &mut S
         let mut confirmed = Vec::with_capacity(entries.len());
         for entry in entries.iter().filter_map(StoredEntry::resident) {
             let marks = uniform.unwrap_or_else(|| marks.get(Slot::of(entry.key()).0));
-            let is_confirmed = match assignment_of(entry) {
-                Some(assignment) => sweep.is_confirmed(assignment, marks),
-                None => view::<Hash>(entry)
-                    .is_ok_and(|all| examine_hash(all, marks, sweep, &mut verdicts)),
+            let is_confirmed = if let Some(assignment) = assignment_of(entry) {
+                sweep.is_confirmed(assignment.stamp, marks)
+            } else if let Ok(commands) = view::<List>(entry) {
+                let count = count_confirmed(commands, marks, sweep);
+                if (1..commands.len()).contains(&count) {
+                    findings.shortened.push((db, entry.key().to_vec(), count));
+                }
+                count == commands.len()
+            } else {
+                view::<Hash>(entry)
+                    .is_ok_and(|all| examine_hash(all, marks, times, sweep, &mut verdicts))
             };
             if is_confirmed {
                 confirmed.push(entry);
@@ -94,17 +128,33 @@ fn examine(shard: &Shard, marks: &SlotMap<Marks>, may_clear: bool, sweep: &mut S
     findings
 }
 
+/// Returns the number of confirmed commands at the start of a history.
+fn count_confirmed(commands: ListRef<'_>, marks: &Marks, sweep: &mut Sweep) -> usize {
+    let mut digits = itoa::Buffer::new();
+    let mut count = 0;
+    let mut is_start = true;
+    commands.walk(0, |command| {
+        let command = Command::parse(command.bytes(&mut digits));
+        is_start &= command.is_none_or(|command| sweep.is_confirmed(command.stamp, marks));
+        count += usize::from(is_start);
+        true
+    });
+    count
+}
+
 /// Collects the `verdicts` of the records that change, and returns whether all can be deleted.
 fn examine_hash(
     records: HashRef<'_>,
     marks: &Marks,
+    times: Times,
     sweep: &mut Sweep,
     verdicts: &mut Verdicts,
 ) -> bool {
     let mut digits = (itoa::Buffer::new(), itoa::Buffer::new());
     records.each(|field, record, _| {
         let (field, record) = (field.bytes(&mut digits.0), record.bytes(&mut digits.1));
-        let verdict = sweep.examine(field.first().copied().unwrap_or(0), record, marks);
+        let tag = Name::split(field).map_or(Tag::Deletions, |(tag, _)| tag);
+        let verdict = sweep.examine(tag, record, marks, times);
         if verdict != Verdict::Retain {
             verdicts.extend(Name::parse(field).map(|name| (name, verdict)));
         }

@@ -63,8 +63,9 @@ pub trait Recording: fmt::Debug + Send {
     /// Notes the changes that the handler is about to make to `target`.
     fn declare(&mut self, target: Target<'_>, changes: &mut dyn Iterator<Item = Change<'_>>);
 
-    /// Records the deletion of all keys of `db`, or of all databases, which is about to happen.
-    fn flush(&mut self, data: &mut dyn LockedData, db: Option<DbId>);
+    /// Records the deletion of all keys of `db`, or of all databases, which is about to happen. `is_atomic` is set in a
+    /// transaction or script.
+    fn flush(&mut self, data: &mut dyn LockedData, db: Option<DbId>, is_atomic: bool);
 
     /// Records the changes of `command`. What this logs follows the command.
     fn finish(self: Box<Self>, data: &mut dyn LockedData, command: WriteCommand<'_>);

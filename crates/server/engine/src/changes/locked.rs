@@ -96,9 +96,14 @@ impl Effects {
 impl Context<'_> {
     /// Declares that the command is about to delete all keys of `db`, or of all databases.
     pub fn declare_flush(&mut self, db: Option<DbId>) {
+        let is_atomic = !self.may_block();
         if let Some((recording, locks)) = self.keys.recording() {
             let (node, shards) = (self.node, Shards::Set(locks));
-            recording.flush(&mut LockedEffects { node, shards, effects: self.effects }, db);
+            recording.flush(
+                &mut LockedEffects { node, shards, effects: self.effects },
+                db,
+                is_atomic,
+            );
         }
     }
 

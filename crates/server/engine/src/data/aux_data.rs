@@ -4,7 +4,7 @@
 use crate::connections::replicated_users::{self, Records};
 use crate::definitions::{self, records::DefinitionState};
 use crate::extension_state::{ExtensionAux, PrivateAux};
-use crate::journal;
+use crate::journal::{FileSpool, SavedJournal};
 use crate::node::Node;
 use crate::role::lossless;
 use crate::scripts::functions::Libraries;
@@ -24,8 +24,7 @@ pub struct AuxData {
     users: Arc<Records>,
     /// The last marker and ledger of a lossless group.
     pub lossless: lossless::Records,
-    /// The encoded journal.
-    journal: Option<Arc<Vec<u8>>>,
+    journal: SavedJournal,
     definitions: DefinitionState,
     extensions: Vec<ExtensionRef>,
     /// Private data, with the name of its RDB field.
@@ -34,11 +33,12 @@ pub struct AuxData {
 }
 
 impl AuxData {
-    /// Adds an item of a snapshot. Ignores items that are not auxiliary data.
+    /// Adds an item of a snapshot. Ignores items that are not auxiliary data. Without a `spool`, the part of the journal
+    /// that needs one is dropped.
     ///
     /// # Errors
     /// Returns [`LibraryError`] if a function library has no name or the name of another one.
-    pub fn add(&mut self, item: Item) -> Result<(), LibraryError> {
+    pub fn add(&mut self, item: Item, spool: Option<FileSpool<'_>>) -> Result<(), LibraryError> {
         match item {
             Item::Function(code) => Arc::make_mut(&mut self.libraries).add(code, false)?,
             Item::ExtensionAux(data) => self.extensions.push(data),
@@ -51,8 +51,8 @@ impl AuxData {
             Item::Aux { key, value } if key == lossless::Records::FIELD => {
                 self.lossless.apply(&value);
             }
-            Item::Aux { key, value } if key == journal::FIELD => {
-                self.journal = Some(Arc::new(value));
+            Item::Aux { key, value } if SavedJournal::has_field(&key) => {
+                self.journal.add(&key, value, spool);
             }
             Item::Aux { key, value } if key == definitions::FIELD => {
                 self.definitions = DefinitionState::from_field(&value);
@@ -70,7 +70,7 @@ impl AuxData {
             || !self.unknown.is_empty()
             || !self.users.is_empty()
             || self.lossless.marker.is_some()
-            || self.journal.is_some()
+            || !self.journal.is_empty()
             || !self.definitions.is_empty()
     }
 
@@ -87,9 +87,7 @@ impl AuxData {
         for record in self.lossless.encode() {
             writer.aux(lossless::Records::FIELD, StringRef::Bytes(record.as_bytes()))?;
         }
-        if let Some(bytes) = &self.journal {
-            writer.aux(journal::FIELD, StringRef::Bytes(bytes))?;
-        }
+        self.journal.write(writer)?;
         if !self.definitions.is_empty() {
             writer.aux(definitions::FIELD, StringRef::Bytes(&self.definitions.field()))?;
         }
@@ -134,7 +132,7 @@ impl Node {
             libraries: self.scripts().functions().libraries(),
             users: self.connections().accounts().replicated.records(),
             lossless: self.role().lossless().records(),
-            journal: self.encoded_journal().map(Arc::new),
+            journal: SavedJournal::of(self),
             definitions: self.definitions().state(),
             unknown: self.retained_module_data(),
             ..AuxData::default()
@@ -153,7 +151,7 @@ impl Node {
         self.scripts().functions().replace(Arc::unwrap_or_clone(data.libraries));
         crate::connections::users::replace_records(self, &data.users);
         self.role().lossless().set_records(data.lossless);
-        self.replace_journal(data.journal.as_deref().map(Vec::as_slice));
+        data.journal.restore(self);
         self.definitions().replace(data.definitions);
         *self.data().unknown_modules.lock() = Arc::clone(&data.unknown);
         for (extension, state) in self.data().extensions().iter() {

@@ -36,6 +36,13 @@ const COLD_RETRY_US: u64 = 100_000;
 /// How long no memory is lent after no key could be evicted for a loan.
 const LOAN_RETRY_US: u64 = 5_000_000;
 
+/// How long primaries that share their data prefer the same keys among those with equal scores.
+const TIE_ORDER_MS: u64 = 600_000;
+/// The writes of other primaries may exceed the limit by this fraction of it, and at least by these bytes. Otherwise a full node would
+/// never receive the deletions that follow them.
+const MERGE_MARGIN_DIVISOR: i64 = 8;
+const MERGE_MARGIN_BYTES_MIN: i64 = 4 << 20;
+
 /// The result of an attempt to free memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionResult {
@@ -80,6 +87,22 @@ fn is_volatile(policy: MaxmemoryPolicy) -> bool {
 
 /// Returns the eviction score of an entry. Higher scores are evicted first.
 fn score(node: &Node, policy: MaxmemoryPolicy, clock: AccessClock, entry: StoredEntry<'_>) -> u64 {
+    let score = score_by_policy(node, policy, clock, entry);
+    if !node.records_changes() || policy == MaxmemoryPolicy::VolatileTtl {
+        return score;
+    }
+    // Each eviction also deletes the key on the other primaries. After a partition all of them evict at once, and would
+    // together empty the cache if each resolved ties in its own way.
+    let period = base::clock::unix().0 / TIE_ORDER_MS;
+    score.saturating_mul(1 << 16) | values::murmur64(entry.key(), period) >> 48
+}
+
+fn score_by_policy(
+    node: &Node,
+    policy: MaxmemoryPolicy,
+    clock: AccessClock,
+    entry: StoredEntry<'_>,
+) -> u64 {
     if let Some(ticks) = clock.ticks() {
         return node.memory().tinylfu().score(ticks.usage(entry.access()));
     }
@@ -167,7 +190,7 @@ impl Evictor {
 
     /// Adds candidates to the pool. Returns false if there are no keys to sample.
     fn fill(&mut self, node: &Node, clock: AccessClock) -> bool {
-        let ranked = !self.policy.as_str().ends_with("random");
+        let ranked = !self.policy.as_str().ends_with("random") || node.records_changes();
         let samples = node.settings().maxmemory_samples.get().unsigned_abs();
         // Only a small part of the keys is used once, and those must be found.
         let samples = if clock.ticks().is_some() { 2 * samples } else { samples };
@@ -332,19 +355,31 @@ impl Worker<'_> {
     }
 
     /// Evicts the excess that the writes of other primaries have caused, even while the node is catching up with them.
-    /// Returns true if more work is ready.
-    pub fn evict_for_listener(&mut self) -> bool {
+    pub fn evict_for_listener(&mut self) -> EvictionResult {
         let node = self.node();
         let limit = node.memory().process().data_limit_bytes().cast_signed();
         if limit <= 0 || node.settings().maxmemory_policy.get() == MaxmemoryPolicy::Noeviction {
-            return false;
+            return EvictionResult::None;
         }
         node.memory().usage().publish();
         let over = self.evictor.verified_excess(node, with_listener_buffers(node, limit));
+        let over = over.max(node.shortage_for_listener());
         self.enter();
-        let has_more = over > 0 && self.may_log() && self.evict(over) == EvictionResult::Later;
+        let result =
+            if over > 0 && self.may_log() { self.evict(over) } else { EvictionResult::Enough };
         self.leave();
-        has_more
+        result
+    }
+
+    /// Returns whether the data or the process is too large for more writes of other primaries.
+    pub fn is_full_for_listener(&mut self) -> bool {
+        let node = self.node();
+        let limit = node.memory().process().data_limit_bytes().cast_signed();
+        let margin = (limit / MERGE_MARGIN_DIVISOR).max(MERGE_MARGIN_BYTES_MIN);
+        let with_margin = with_listener_buffers(node, limit.saturating_add(margin));
+        node.memory().usage().publish();
+        limit > 0 && self.evictor.verified_excess(node, with_margin) > 0
+            || matches!(node.room(), Room::Short(_))
     }
 
     /// Evicts some keys to make room in `store`, if the policy allows it. That frees almost no memory.
@@ -426,6 +461,14 @@ impl Worker<'_> {
 }
 
 impl Node {
+    /// Returns the bytes by which the process exceeds its ceiling, to only one caller after each measurement.
+    fn shortage_for_listener(&self) -> u64 {
+        match self.room() {
+            Room::Short(bytes) if self.memory().process().claim_shortage() => bytes,
+            _ => 0,
+        }
+    }
+
     /// Returns whether the data takes more than 90% of its memory limit.
     pub fn is_near_memory_limit(&self) -> bool {
         let limit = self.memory().process().data_limit_bytes().cast_signed();

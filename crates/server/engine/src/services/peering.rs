@@ -8,7 +8,12 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub enum PeeringRequest {
     /// `REGION SYNC`: the encoded greeting of another region.
-    Sync(Vec<u8>),
+    Sync {
+        /// The sender has protocol version 2.
+        is_old: bool,
+        /// The greeting.
+        bytes: Vec<u8>,
+    },
     /// `REGION FRAME`: an encoded frame.
     Frame {
         /// Whether `bytes` are compressed.

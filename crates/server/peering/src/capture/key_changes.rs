@@ -4,8 +4,9 @@ use super::lists;
 use super::recorder::{Writes, member_tag, replacement};
 use activeactive::counter::Sum;
 use activeactive::element::Condition;
+use activeactive::name::MEMBER_TAGS;
 use activeactive::operation::Edit;
-use activeactive::{Key, Kind, Name, Tag, Write, parse_float};
+use activeactive::{Key, Kind, Name, RecordForm, Tag, Write, parse_float};
 use engine::active_active::StoredKey;
 use engine::changes::{Change, Element, ListEdit, WriteAccess};
 use engine::keys::KeyLocation;
@@ -13,6 +14,9 @@ use keyspace::Entry;
 use smallvec::{SmallVec, smallvec};
 use values::string::parse_i64;
 use values::{List, ListRef};
+
+/// The room for further elements of a command that declares several, which most commands do not exceed.
+const ELEMENTS_RESERVED: usize = 11;
 
 /// The part of the value that a command changes. A later variant includes the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,12 +43,13 @@ pub(super) struct KeyChanges {
     kind: Option<Kind>,
     expiry: Option<base::Millis>,
     list_len: usize,
+    had_member_expiries: bool,
     accessed: Option<Extent>,
     declared: Option<Extent>,
     /// The handler has modified the stored value, even if it has then replaced or deleted it.
     is_modified: bool,
     assigns_expiry: bool,
-    elements: Vec<(Name, Intent)>,
+    elements: SmallVec<[(Name, Intent); 1]>,
     list_edits: SmallVec<[ListEdit; 1]>,
     /// The edited members of a document, and whether they are overwritten.
     members: Vec<(Vec<u8>, bool)>,
@@ -61,6 +66,7 @@ impl KeyChanges {
             kind: key.kind(),
             expiry: entry.expire_at(),
             list_len,
+            had_member_expiries: key.has_member_expiries(),
             ..KeyChanges::default()
         }
     }
@@ -123,8 +129,13 @@ impl KeyChanges {
             Element::Expiry => Tag::Expiry.name(),
         };
         let intent = intent(&name);
+        if self.elements.len() == 1 {
+            self.elements.reserve(ELEMENTS_RESERVED);
+        }
         self.elements.push((name, intent));
-        if let Element::Member(_, member) = element {
+        if let Element::Member(_, member) = element
+            && self.had_member_expiries
+        {
             let name = Tag::MemberExpiry.with(member);
             let before = key.get(&name);
             self.elements.push((name, Intent::Update(before)));
@@ -154,10 +165,7 @@ impl KeyChanges {
             (Extent::Elements, _) if is_changed && !self.list_edits.is_empty() => {
                 lists::writes(key, self.list_len, &self.list_edits)
             }
-            (Extent::Elements, _) => {
-                let write = |(name, intent)| element_write(key, name, intent, is_changed);
-                Some(self.elements.drain(..).filter_map(write).collect())
-            }
+            (Extent::Elements, _) => Some(self.element_writes(key, is_changed)),
             // Other regions remove only what the edit has removed, if they have concurrently added more.
             (_, None)
                 if self.kind == Some(Kind::Whole)
@@ -191,9 +199,28 @@ impl KeyChanges {
         let assigns_expiry = kind.is_some() && (self.assigns_expiry || extent == Extent::Replace);
         let expiry = key.entry().and_then(Entry::expire_at);
         // The record of an absent expiry would outlive its key.
-        let is_obsolete = is_changed && kind.is_none() && key.record(&Tag::Expiry.name()).is_some();
+        let has_record = || match key.record_form() {
+            // Another region may have expanded the history.
+            RecordForm::History { .. } => true,
+            _ => key.record(&Tag::Expiry.name()).is_some(),
+        };
+        let is_obsolete = is_changed && kind.is_none() && has_record();
         if assigns_expiry || expiry != self.expiry || is_obsolete {
             writes.push((Tag::Expiry.name(), attribute(expiry.is_some(), kind.is_some())));
+        }
+        writes
+    }
+
+    fn element_writes(&mut self, key: &StoredKey<'_>, is_changed: bool) -> Writes {
+        let has_first_expiries = !self.had_member_expiries && key.has_member_expiries();
+        let mut writes = Writes::with_capacity(self.elements.len());
+        for (name, intent) in self.elements.drain(..) {
+            let is_expiring = has_first_expiries && name.tag().is_member();
+            let expiry = is_expiring.then(|| Tag::MemberExpiry.with(name.suffix()));
+            writes.extend(element_write(key, name, intent, is_changed));
+            if let Some(name) = expiry {
+                writes.extend(element_write(key, name, Intent::Update(None), is_changed));
+            }
         }
         writes
     }
@@ -212,10 +239,19 @@ fn element_write(
     intent: Intent,
     is_changed: bool,
 ) -> Option<(Name, Write)> {
-    let write = match (intent, key.get(&name)) {
-        (Intent::Assign(Condition::Always), after) => after.map(|_| Write::Assign)?,
-        (Intent::Assign(condition), after) => after.map(|_| Write::AssignIf(condition))?,
+    match intent {
+        // No command that changes a hash or stream skips some of its assignments.
+        Intent::Assign(_) if is_changed && matches!(name.tag(), Tag::Field | Tag::Entry) => {
+            return Some((name, Write::Assign));
+        }
+        Intent::Assign(_) if !key.read(&name, &mut |_| {}) => return None,
+        Intent::Assign(Condition::Always) => return Some((name, Write::Assign)),
+        Intent::Assign(condition) => return Some((name, Write::AssignIf(condition))),
         _ if !is_changed => return None,
+        Intent::Remove => return Some((name, Write::Remove)),
+        Intent::Update(_) | Intent::Increment(..) => {}
+    }
+    let write = match (intent, key.get(&name)) {
         (Intent::Increment(before, by), Some(after)) => increment(name.tag(), before, &after, by),
         (Intent::Update(before), after) if after == before => return None,
         // Only the progress of a group is shared.
@@ -225,10 +261,10 @@ fn element_write(
             return None;
         }
         (_, Some(_)) => Write::Assign,
-        (_, None) if name.tag() == Tag::MemberExpiry => {
-            let tags = [Tag::Field, Tag::Member, Tag::Score];
-            attribute(false, tags.iter().any(|tag| key.get(&tag.with(name.suffix())).is_some()))
-        }
+        (_, None) if name.tag() == Tag::MemberExpiry => attribute(
+            false,
+            MEMBER_TAGS.iter().any(|tag| key.get(&tag.with(name.suffix())).is_some()),
+        ),
         (_, None) => Write::Remove,
     };
     Some((name, write))

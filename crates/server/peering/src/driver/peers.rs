@@ -33,6 +33,9 @@ const LINKS_MAX: usize = 256;
 /// The number of frames that one link sends before the others have their turn.
 const BURST_FRAMES: usize = 8;
 
+/// The start of the error with which a server refuses a greeting of another protocol version.
+const UNSUPPORTED_VERSION: &str = "ERR unsupported protocol version";
+
 /// What is needed to start links and sessions.
 pub(super) struct Sending<'a> {
     pub(super) node: &'a Arc<Node>,
@@ -68,6 +71,8 @@ struct Remote {
     link: Link,
     connection: Option<u64>,
     connected_at: Millis,
+    /// The server on this connection has only protocol version 2.
+    is_old: bool,
     session: Option<u64>,
     awaited: VecDeque<Awaited>,
     offer_at: Millis,
@@ -135,6 +140,7 @@ impl Peers {
                     link,
                     connection: None,
                     connected_at: Millis(0),
+                    is_old: false,
                     session: None,
                     awaited: VecDeque::new(),
                     offer_at: Millis(0),
@@ -186,6 +192,7 @@ impl Peers {
         match event {
             LinkEvent::Connected(connection) => {
                 (remote.connection, remote.connected_at) = (Some(connection), clock::monotonic());
+                remote.is_old = false;
             }
             LinkEvent::Failed(cause) => {
                 remote.offer_at = Millis(0);
@@ -228,6 +235,12 @@ impl Peers {
     ) {
         let Some(remote) = self.remotes.get_mut(&id) else { return };
         let index = remote.peer;
+        if !remote.is_old
+            && reply.as_error().is_some_and(|text| text.starts_with(UNSUPPORTED_VERSION))
+        {
+            (remote.is_old, remote.session, remote.offer_at) = (true, None, Millis(0));
+            return;
+        }
         let welcome = reply.as_bytes().filter(|_| reply.as_error().is_none()).map(Welcome::decode);
         let Some(Ok(welcome)) = welcome else {
             let cause = reply
@@ -251,7 +264,7 @@ impl Peers {
         match (welcome.plan, site) {
             // A site that was created after the offer has other marks or slots.
             (Some(plan), Some(site)) if remote.session == Some(session) => {
-                site.open(session, index, plan, super::now());
+                site.open(session, index, plan, remote.is_old, super::now());
                 if site.session(session).is_some_and(|one| one.plan.is_full_sync) {
                     tracing::info!("Sending a full sync to {}", remote.address);
                 }
@@ -340,7 +353,12 @@ impl Peers {
                 offer: site.offer(session),
                 rules: RulesText::installed(),
             };
-            remote.link.send(connection, Outgoing::Greeting(greeting.encode()));
+            let request = if remote.is_old {
+                Outgoing::OldGreeting(greeting.encode())
+            } else {
+                Outgoing::Greeting((site.credentials(peer), greeting).encode())
+            };
+            remote.link.send(connection, request);
             if has_session {
                 // The offer is refused, but the reply lists the primaries of the other slots.
                 remote.awaited.push_back(Awaited::Primaries);
@@ -465,7 +483,7 @@ fn covers<'a>(parts: impl Iterator<Item = &'a SlotMap<bool>>, slots: &SlotMap<bo
 fn explain(error: &str) -> String {
     if error.starts_with("ERR unknown command") {
         "the peer is not a Redoubt server with active-active replication; KeyDB and Redis cannot be peers".to_owned()
-    } else if error.starts_with("ERR unsupported protocol version") {
+    } else if error.starts_with(UNSUPPORTED_VERSION) {
         "the peer runs another release; replication resumes when all regions are upgraded"
             .to_owned()
     } else if ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|code| error.starts_with(code)) {

@@ -5,9 +5,9 @@ use super::{Driver, now};
 use crate::greeting::{Greeting, Welcome};
 use activeactive::Store;
 use activeactive::codec::Codec;
-use activeactive::journal::Update;
+use activeactive::journal::{CLOCK_DIFFERENCE_US_MAX, Update};
 use activeactive::message::{Frame, Offer, Plan};
-use activeactive::site::Rejection;
+use activeactive::site::{Credentials, Rejection};
 use activeactive::slot_map::SLOT_COUNT;
 use base::{HostPort, Millis, clock};
 use cluster::Owner;
@@ -21,6 +21,9 @@ use std::sync::Arc;
 /// The highest compression ratio that LZ4 reaches.
 const RATIO_MAX: usize = 255;
 const OK: &[u8] = b"+OK\r\n";
+/// Why a region takes no more writes. The text is shown on the sender.
+const OUT_OF_MEMORY: &str =
+    "the peer is out of memory and cannot evict; raise its maxmemory or delete keys there";
 
 /// A request that could not be completed yet.
 #[derive(Debug)]
@@ -52,10 +55,10 @@ fn decode(bytes: &[u8], is_compressed: bool) -> Option<Frame> {
 impl Driver<'_> {
     pub(super) fn handle_request(&mut self, request: PeeringRequest, waiter: Arc<Waiter>) {
         let task = match request {
-            PeeringRequest::Sync(bytes) => {
-                let reply = match Announcement::parse(&bytes) {
+            PeeringRequest::Sync { is_old, bytes } => {
+                let reply = match is_old.then(|| Announcement::parse(&bytes)).flatten() {
                     Some(other) => self.membership.receive(&other, &waiter.client.address),
-                    None => self.welcome(&bytes),
+                    None => self.welcome(&bytes, is_old),
                 };
                 // Clients must not see a full sync in progress.
                 self.update_access();
@@ -124,12 +127,15 @@ impl Driver<'_> {
     }
 
     fn merge(&mut self, frame: &Frame) -> Option<Vec<u8>> {
+        if !frame.entries.is_empty() && self.is_out_of_memory() {
+            return Some(error(OUT_OF_MEMORY));
+        }
         let Some(site) = &mut self.site else { return Some(error(Rejection::NoSession)) };
         let peer = site.sender_of(frame.session);
         if let Some((peer, report)) = peer.zip(frame.report.as_ref()) {
             self.peers.note_members(peer, report.members == site.members);
             // The greeting had an acceptable time, so the clock has jumped since. A new greeting gives the details.
-            if report.wall_us > clock::unix_us() + crate::greeting::CLOCK_DIFFERENCE_MAX_US {
+            if report.wall_us > clock::unix_us() + CLOCK_DIFFERENCE_US_MAX {
                 return Some(error(
                     "this server's clock is ahead of the peer's; synchronize the clocks",
                 ));
@@ -155,8 +161,13 @@ impl Driver<'_> {
         self.store.update(update).ok().map(|()| OK.to_vec())
     }
 
-    fn welcome(&mut self, bytes: &[u8]) -> Vec<u8> {
-        let Ok(greeting) = Greeting::decode(bytes) else { return error("malformed request") };
+    fn welcome(&mut self, bytes: &[u8], is_old: bool) -> Vec<u8> {
+        let decoded = if is_old {
+            Greeting::decode(bytes).map(|greeting| (Credentials::default(), greeting))
+        } else {
+            Codec::decode(bytes)
+        };
+        let Ok((credentials, greeting)) = decoded else { return error("malformed request") };
         let writer = self.site.is_some().then(|| self.node.journal().writer());
         let mut welcome =
             Welcome { name: self.identity.name.clone(), writer, ..Welcome::default() };
@@ -166,7 +177,7 @@ impl Driver<'_> {
         } else {
             welcome.primaries =
                 self.primaries(&greeting.offer).iter().map(HostPort::to_string).collect();
-            match self.accept(&greeting) {
+            match self.accept(&greeting, &credentials) {
                 Ok(plan) => welcome.plan = Some(plan),
                 Err(refusal) => (welcome.refusal, welcome.is_expected) = refusal,
             }
@@ -176,7 +187,8 @@ impl Driver<'_> {
         reply
     }
 
-    fn accept(&mut self, greeting: &Greeting) -> Result<Plan, Refusal> {
+    fn accept(&mut self, greeting: &Greeting, credentials: &Credentials) -> Result<Plan, Refusal> {
+        let is_full = self.is_out_of_memory();
         let expected = |text: &str| (text.to_owned(), true);
         let site = self.site.as_mut().ok_or_else(|| expected("the peer is not a primary"))?;
         if greeting.connected.contains(&self.node.journal().writer()) {
@@ -189,20 +201,34 @@ impl Driver<'_> {
             let (own, name) = (&self.identity.name, &greeting.name);
             let is_reached =
                 self.peers.senders(peer).verify(greeting.offer.writer, clock::monotonic());
-            if site.has_other_sender(peer, &greeting.offer, now()) {
-                let cause = format!(
+            let slots = greeting.offer.marks.map(Option::is_some);
+            let has_rival =
+                site.rivals(peer, greeting.offer.writer, &slots, now()).next().is_some();
+            let duplicate = || {
+                format!(
                     "duplicate region name: another primary named '{name}' is sending to region '{own}'; \
                      unless a failover is in progress, give each region its own region-name"
-                );
-                return Err((cause, false));
-            }
+                )
+            };
+            // A server at another address does not belong to the region, and must not stop its confirmations.
             if !is_reached {
                 let cause = format!(
                     "region '{own}' has not reached this server at its addresses for '{name}'; check its \
                      link to '{name}', and that no other region has this region-name"
                 );
-                return Err((cause, false));
+                return Err((if has_rival { duplicate() } else { cause }, false));
             }
+            if has_rival {
+                self.peers.senders(peer).note_contest(clock::monotonic());
+            }
+            match site.admit(peer, &greeting.offer, credentials, now()) {
+                Ok(()) => {}
+                Err(Rejection::Rival) => return Err((duplicate(), false)),
+                Err(rejection) => return Err((rejection.to_string(), false)),
+            }
+        }
+        if is_full {
+            return Err((OUT_OF_MEMORY.to_owned(), false));
         }
         let plan = site.accept(&mut self.store, peer, &greeting.offer, now());
         if plan.as_ref().is_ok_and(|plan| plan.is_full_sync) {

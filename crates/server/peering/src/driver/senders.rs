@@ -18,6 +18,8 @@ pub(super) struct Senders {
     reached: VecDeque<u32>,
     /// The latest sender that the links have not reached, and the time of its offer.
     unknown: Option<(u32, Millis)>,
+    /// The time of the last offer that has competed with another primary.
+    contested_at: Option<Millis>,
 }
 
 impl Senders {
@@ -38,8 +40,14 @@ impl Senders {
         is_reached
     }
 
-    /// Returns whether a sender is waiting for its verification. It may have replaced a primary that hangs.
+    /// Records that two primaries claim the same slots. Either can be the current one, so both need this node's writes.
+    pub(super) fn note_contest(&mut self, now: Millis) {
+        self.contested_at = Some(now);
+    }
+
+    /// Returns whether a sender may need a session although others cover its slots. It may have replaced a primary that hangs.
     pub(super) fn is_searching(&self, now: Millis) -> bool {
-        self.unknown.is_some_and(|(_, at)| now.since(at) < SEARCH_DURATION)
+        let mut offers = self.unknown.map(|(_, at)| at).into_iter().chain(self.contested_at);
+        offers.any(|at| now.since(at) < SEARCH_DURATION)
     }
 }

@@ -9,6 +9,7 @@ use build::{Batch, LoadContext, WorkerPool};
 use conf::Number;
 use engine::data::access::AccessClock;
 use engine::data::image::{Limits, PartialValue};
+use engine::journal::FileSpool;
 use engine::memory::cold_store::ColdStore;
 use engine::{AuxData, Node};
 use keyspace::{DbId, DbKind, DbLayout, Exclusive, SHARD_COUNT, Shard};
@@ -85,6 +86,8 @@ pub struct LoadOptions<'a> {
     pub given_up: Option<&'a AtomicBool>,
     /// The store for the values that do not fit into memory.
     pub cold_store: Option<&'a dyn ColdStore>,
+    /// The store for a backlog of active-active replication that does not fit into memory.
+    pub spool: Option<FileSpool<'a>>,
     /// Only verify the keys, and leave them out of the dataset.
     pub discards_keys: bool,
     /// Clients are served during the load, so it yields the CPU to them.
@@ -107,6 +110,7 @@ impl LoadOptions<'_> {
             clock: node.access_clock(),
             delay: Some(&settings.key_load_delay),
             cold_store: node.memory().cold_store(),
+            spool: Some(FileSpool::new(node)),
             given_up: None,
             discards_keys: false,
             is_background: false,
@@ -136,6 +140,7 @@ impl Default for LoadOptions<'_> {
             clock: AccessClock::new(0, None),
             delay: None,
             cold_store: None,
+            spool: None,
             given_up: None,
             discards_keys: false,
             is_background: false,
@@ -371,7 +376,7 @@ impl Metadata {
                     pool.note(&key, value);
                 }
                 Ok(Some(Piece::Item(item))) => {
-                    if let Err(source) = self.note(item, context.options().databases) {
+                    if let Err(source) = self.note(item, &options) {
                         let offset = loader.offset();
                         context.record_error(offset, LoadError::Io { offset, source });
                     }
@@ -388,7 +393,8 @@ impl Metadata {
         self
     }
 
-    fn note(&mut self, item: Item, databases: DbLayout) -> io::Result<()> {
+    fn note(&mut self, item: Item, options: &LoadOptions<'_>) -> io::Result<()> {
+        let databases = options.databases;
         match item {
             Item::SelectDb(number) => {
                 self.db = databases.stored(number).ok_or_else(|| {
@@ -410,7 +416,7 @@ impl Metadata {
             Item::Aux { key, value } if key == Ancestors::FIELD => {
                 self.ancestors = Ancestors::parse(&value);
             }
-            other => self.aux_data.add(other).map_err(io::Error::other)?,
+            other => self.aux_data.add(other, options.spool).map_err(io::Error::other)?,
         }
         Ok(())
     }

@@ -162,8 +162,10 @@ impl Follower {
             (node.role().replication().state().history(), node.role().log().end());
         let mut status = node.role().standby().status();
         status.approved = (!is_held).then_some(report.history.replid);
-        if plan == SyncPlan::Continue {
-            status.progress.add(at, report.offset, applied);
+        // A passive source has the writes of the active region only up to its own lag.
+        let source_lag = if report.state.is_passive { report.link.lag } else { Some(Millis(0)) };
+        if let Some(lag) = source_lag.filter(|_| plan == SyncPlan::Continue) {
+            status.progress.add(Millis(at.0.saturating_sub(lag.0)), report.offset, applied);
         }
         if history.replid == report.history.replid {
             status.claims.handle_sample(report.offset, &report.slots, &local.slots);

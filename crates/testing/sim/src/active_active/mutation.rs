@@ -1,9 +1,9 @@
 //! Deliberately broken rules of active-active replication. The simulator must detect each of them.
 
 use activeactive::Marks;
-use activeactive::entry::{EntryKind, Header, entries};
+use activeactive::entry::{EntryKind, entries};
 use activeactive::message::{Frame, Plan};
-use activeactive::operation::{Change, Operation};
+use activeactive::operation::{Change, Operation, Origin};
 
 /// A broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,11 +32,19 @@ pub enum Mutation {
     MigrateWithoutRecords,
     /// A primary serves clients before it has caught up.
     ServeEarly,
+    /// A primary that has been replaced still speaks for its region.
+    TrustFormerPrimary,
+    /// Expired data is deleted only when all regions have delivered their writes.
+    ExpireOnlyComplete,
+    /// A disputed value is proposed only when all regions have its writes.
+    ProposeOnlyStable,
+    /// A snapshot omits a backlog that is partly on disk.
+    OmitSpooledBacklog,
 }
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Mutation; 12] = [
+    pub const ALL: [Mutation; 16] = [
         Mutation::ReportEarly,
         Mutation::RetainMarks,
         Mutation::LoseRecords,
@@ -49,6 +57,10 @@ impl Mutation {
         Mutation::NeverRelay,
         Mutation::MigrateWithoutRecords,
         Mutation::ServeEarly,
+        Mutation::TrustFormerPrimary,
+        Mutation::ExpireOnlyComplete,
+        Mutation::ProposeOnlyStable,
+        Mutation::OmitSpooledBacklog,
     ];
 
     /// Changes the plan for the sender `writer`. The writers so far are numbered up to `last_writer`.
@@ -73,27 +85,26 @@ impl Mutation {
                 continue;
             }
             let mut operation = Operation::decode(&entry).expect("a valid operation");
-            self.alter_operation(&mut operation, entry.header);
-            operation.encode(&mut frame.entries);
+            self.alter_origin(&mut operation.origin);
+            operation.encode(&mut frame.entries, |change| self.alter_change(change));
         }
     }
 
-    fn alter_operation(self, operation: &mut Operation<'_>, header: Header) {
+    fn alter_origin(self, origin: &mut Origin) {
         match self {
-            Mutation::ForgetObserved => operation.origin.context.seen.retain(|_| false),
-            Mutation::RemoveUnobserved => operation.origin.context.stable = header.stamp.time,
-            Mutation::SplitTransactions => operation.origin.continues = false,
-            Mutation::IgnoreDisputes => {
-                operation.changes.retain(|(_, one)| !matches!(one, Change::Proposal { .. }));
-            }
-            Mutation::ForgetRemovedSums => {
-                for (_, change) in &mut operation.changes {
-                    if let Change::Reset(reset) = change {
-                        reset.runs.clear();
-                    }
-                }
-            }
+            Mutation::ForgetObserved => origin.context.seen.retain(|_| false),
+            Mutation::RemoveUnobserved => origin.context.stable = origin.stamp.time,
+            Mutation::SplitTransactions => origin.continues = false,
             _ => {}
         }
+    }
+
+    fn alter_change(self, mut change: Change<'_>) -> Option<Change<'_>> {
+        match (self, &mut change) {
+            (Mutation::IgnoreDisputes, Change::Proposal { .. }) => return None,
+            (Mutation::ForgetRemovedSums, Change::Reset(reset)) => reset.runs.clear(),
+            _ => {}
+        }
+        Some(change)
     }
 }

@@ -1,5 +1,6 @@
 //! A simulated primary: its store and its state machines.
 
+use super::Mutation;
 use super::ledger::tokens_of;
 use super::store::{MemoryStore, Snapshot};
 use super::workload::{self, ORDERED_KEYS};
@@ -8,6 +9,7 @@ use activeactive::catch_up::CatchUp;
 use activeactive::site::Now;
 use activeactive::{Key, Site, SlotMap, Tag};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 /// The duration of a step.
@@ -55,15 +57,35 @@ impl Primary {
 
     pub(super) fn snapshot(&self) -> Snapshot {
         let journal = self.store.journal.export(&self.slots).expect("the journal is in use");
-        Snapshot { keys: self.store.keys.clone(), journal }
+        Snapshot { keys: self.store.keys.clone(), journal, fields: Vec::new() }
+    }
+
+    /// Returns the snapshot of a graceful shutdown, which includes the backlog on disk.
+    pub(super) fn last_snapshot(&self) -> Snapshot {
+        let mut snapshot = self.snapshot();
+        let image = self.store.journal.image().expect("the journal is in use");
+        let Ok(()) = image.write(|name, value| {
+            snapshot.fields.push((name.to_vec(), value.to_vec()));
+            Ok::<(), Infallible>(())
+        });
+        snapshot
     }
 
     /// Does the periodic work. What fails is repeated in the next step.
-    pub(super) fn tick(&mut self, now: Now) {
+    pub(super) fn tick(&mut self, now: Now, mutation: Option<Mutation>) {
         let _ = self.site.tick(&mut self.store, now);
         let _ = self.site.apply_staged(&mut self.store, now);
         self.site.trim(&mut self.store, now);
-        self.store.sweep();
+        let is_second = now.monotonic_us.is_multiple_of(1_000_000);
+        let proposes_early = is_second && mutation != Some(Mutation::ProposeOnlyStable);
+        self.store.sweep(proposes_early, self.site.horizon_us(now));
+        let horizon_us = match mutation {
+            Some(Mutation::ExpireOnlyComplete) => self.site.complete(),
+            _ => self.site.horizon_us(now),
+        };
+        if self.catch_up.since_us().is_none() {
+            self.store.expire(horizon_us);
+        }
     }
 
     /// Adds `member` to the ordered keys.

@@ -17,6 +17,10 @@ pub(super) const TOKEN_KEYS: u16 = 5;
 pub(super) const GROWING_KEYS: u16 = 2;
 /// The string to which tokens are appended.
 pub(super) const APPENDED_KEY: u16 = 4;
+/// The key whose string counts as a document.
+pub(super) const DOCUMENT_KEY: u16 = KEYS - 1;
+/// The number of fields that take several commands of a history.
+const LARGE_KEY_FIELDS: u8 = 20;
 /// The number of keys that receive single commands, and whose slots migrate.
 pub(super) const KEYS: u16 = 9;
 /// Three sets that get the same members: the first in one command, and then the others in one transaction.
@@ -56,11 +60,14 @@ pub(super) fn run(
 
 fn any_command(random: &mut Random, key: &mut LockedKey<'_>) -> Writes {
     let (member, number) = ([random.below(3).to_le_bytes()[0]], random.below(100));
-    let (text, at) = (number.to_string().into_bytes(), (number << 35).to_be_bytes());
+    let text = number.to_string().into_bytes();
+    // Half of the expiries end within the run.
+    let lifetime_ms = if number.is_multiple_of(2) { number * 50 } else { number << 30 };
+    let at = (key.now_us / 1000 + lifetime_ms).to_be_bytes();
     let kind = key.kind();
     let is = |wanted: Kind| kind.is_none_or(|kind| kind == wanted);
     let (field, expiry) = (Tag::Field.with(&member), Tag::Expiry.name());
-    match random.below(17) {
+    match random.below(19) {
         0 if kind.is_some() => delete(key),
         1 => {
             let mut writes = if is(Kind::String) { Writes::new() } else { delete(key) };
@@ -91,6 +98,14 @@ fn any_command(random: &mut Random, key: &mut LockedKey<'_>) -> Writes {
             key.set(&score, Some(&text));
             vec![(score, Write::AssignIf(Condition::IfGreater))]
         }
+        17 if kind.is_some() => {
+            key.flush();
+            Writes::new()
+        }
+        18 if is(Kind::Hash) => {
+            let fields = (0..LARGE_KEY_FIELDS).map(|field| Tag::Field.with(&[field]));
+            fields.flat_map(|field| assign(key, &field, &text)).collect()
+        }
         _ => Writes::new(),
     }
 }
@@ -113,7 +128,7 @@ fn persist(key: &mut LockedKey<'_>, name: &Name) -> Writes {
     vec![(name.clone(), Write::Persist)]
 }
 
-fn remove(key: &mut LockedKey<'_>, name: &Name) -> Writes {
+pub(super) fn remove(key: &mut LockedKey<'_>, name: &Name) -> Writes {
     let before = key.stored.elements.clone();
     key.set(name, None);
     let removed = before.into_keys().filter(|name| key.get(name).is_none());

@@ -2,12 +2,16 @@
 
 use super::ledger::{Ledger, TOKENS_MAX, tokens_of};
 use super::primary::{Primary, STEP_US, time_at};
-use super::store::{Elements, MemoryStore, Snapshot};
+use super::store::{Elements, MemoryStore, Snapshot, StoredKey};
 use super::workload::{self, APPENDED_KEY, GROWING_KEYS, KEYS, SLOTS, TOKEN_KEYS};
 use super::{Mutation, Outcome};
+use crate::draw::pick;
+use Replacement::{DataLoss, Graceful, Promotion, SplitBrain};
+use activeactive::Tag;
 use activeactive::backlog::Space;
 use activeactive::catch_up::CatchUp;
 use activeactive::codec::Codec;
+use activeactive::journal::Image;
 use activeactive::journal::Update;
 use activeactive::message::Frame;
 use activeactive::site::Rejection;
@@ -19,6 +23,8 @@ use std::sync::Arc;
 /// The number of steps with faults, and for healing.
 const FAULT_STEPS: u64 = 250;
 const HEALING_STEPS: u64 = 400;
+/// The number of steps after which every short expiry has ended.
+const ABSENCE_STEPS: u64 = 120;
 const SKEW_US_MAX: u64 = 5_000_000;
 
 /// A session, and the frames and acknowledgments in transit.
@@ -27,6 +33,19 @@ struct Connection {
     session: u64,
     frames: VecDeque<Frame>,
     acknowledgments: u64,
+}
+
+/// What happens to the primaries that a run replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Replacement {
+    /// They restart with all their data.
+    Graceful,
+    /// A replica with all their data is promoted, and they continue to run without clients.
+    Promotion,
+    /// Their successors have older data or none.
+    DataLoss,
+    /// The same, and they continue to serve clients.
+    SplitBrain,
 }
 
 pub(super) struct World {
@@ -40,13 +59,17 @@ pub(super) struct World {
     /// The last number that was used for a primary or a session, and for a writer.
     last_id: u64,
     last_writer: u32,
-    /// The faults of this run include the loss of data, and replaced primaries that continue to run.
-    loses_data: bool,
-    has_split_brain: bool,
+    replacement: Replacement,
+    /// The region that is cut off for the second half of the faults, and never returns.
+    absent: Option<usize>,
     catch_up_timeout_us: u64,
     limits: Space,
     /// The number of members that the ordered keys have received.
     ordered: u8,
+    /// A slot has migrated, which a backlog on disk does not.
+    has_migrated: bool,
+    /// A former primary has delivered a write after the marks had passed it.
+    has_late_write: bool,
     ledger: Ledger,
     outcome: Outcome,
 }
@@ -60,8 +83,10 @@ impl World {
     pub(super) fn new(seed: u64, mutation: Option<Mutation>) -> World {
         let mut random = Random::from_seed(seed);
         let regions = [2, 2, 2, 3, 3, 3, 4, 5][usize::from(random.below(8).to_le_bytes()[0])];
-        let loses_data = !random.one_in(3);
-        let has_split_brain = loses_data && random.one_in(3);
+        let replacement = pick(&mut random, &[Graceful, Promotion, DataLoss, DataLoss, SplitBrain]);
+        // The writes of a lost primary could be gone for good with the only region that has them.
+        let is_lossless = matches!(replacement, Graceful | Promotion);
+        let absent = (is_lossless && random.one_in(3)).then_some(regions - 1);
         let catch_up_timeout_us =
             [0, 0, 1_000_000, u64::MAX][usize::from(random.below(4).to_le_bytes()[0])];
         let limits = [(u64::MAX, 0), (u64::MAX, 0), (2_000, u64::MAX), (1_000, 3_000)];
@@ -76,11 +101,13 @@ impl World {
             partitions: BTreeSet::new(),
             last_id: 0,
             last_writer: 0,
-            loses_data,
-            has_split_brain,
+            replacement,
+            absent,
             catch_up_timeout_us,
             limits: Space { memory, disk },
             ordered: 0,
+            has_migrated: false,
+            has_late_write: false,
             ledger: Ledger::default(),
             outcome: Outcome::default(),
         };
@@ -110,9 +137,16 @@ impl World {
         self.partitions.clear();
         self.primaries.retain(|_, primary| primary.runs_until.is_none());
         self.primaries.values_mut().for_each(|primary| primary.store.failures = None);
+        let absent = self.absent;
+        self.primaries.retain(|_, primary| Some(primary.region) != absent);
         let is_settled = |world: &World| {
-            world.primaries.values().all(|one| {
-                one.store.journal.unconfirmed_records() == 0 && one.catch_up.since_us().is_none()
+            world.primaries.values().all(|one| match absent {
+                // The records remain, and a full sync from the absent region never ends.
+                Some(_) => world.step > FAULT_STEPS + ABSENCE_STEPS,
+                None => {
+                    one.store.journal.unconfirmed_records() == 0
+                        && one.catch_up.since_us().is_none()
+                }
             })
         };
         while self.step < FAULT_STEPS + HEALING_STEPS
@@ -137,15 +171,34 @@ impl World {
             if values.iter().any(|value| *value != values[0]) {
                 return Err(format!("the regions differ in key {slot}: {values:?}"));
             }
-            // Two primaries for the same slots can lose each other's writes, and a full sync cannot repeat edits. The
-            // regions must still converge.
-            let is_exact =
-                !self.has_split_brain && (slot != APPENDED_KEY || self.outcome.full_syncs == 0);
+            let expired_ms = time_at(self.step - ABSENCE_STEPS, 0).wall_us / 1000;
+            let has_expired = |at: &Vec<u8>| at[..] < expired_ms.to_be_bytes()[..];
+            if values[0].get(&Tag::Expiry.name()).is_some_and(has_expired) && self.is_serving() {
+                return Err(format!("key {slot} has expired, but is not deleted"));
+            }
+            // Two primaries for the same slots can lose each other's writes, and a backlog that has overflowed cannot repeat
+            // edits. The regions must still converge.
+            let has_all_edits = self.outcome.full_syncs == 0
+                || self.replacement == Graceful
+                    && self.limits.disk == u64::MAX
+                    && !self.has_migrated;
+            let is_exact = self.replacement != SplitBrain
+                && self.absent.is_none()
+                && (slot != APPENDED_KEY || has_all_edits);
             if slot < TOKEN_KEYS && is_exact {
                 self.ledger.check(slot, tokens_of(&keys[0]))?;
             }
         }
         Ok(())
+    }
+
+    fn is_serving(&self) -> bool {
+        self.primaries.values().all(|one| one.catch_up.since_us().is_none())
+    }
+
+    fn is_partitioned(&self, from: usize, to: usize) -> bool {
+        let is_absent = |region| Some(region) == self.absent && self.step >= FAULT_STEPS / 2;
+        self.partitions.contains(&(from, to)) || is_absent(from) || is_absent(to)
     }
 
     fn random_slot(&mut self) -> u16 {
@@ -174,12 +227,21 @@ impl World {
         let now = time_at(self.step, skew_us);
         store.keys = data.keys;
         store.journal.update(&data.journal);
+        if !data.fields.is_empty() {
+            let mut image = Image::default();
+            for (name, value) in data.fields {
+                image.add(&name, value, &mut store);
+            }
+            store.journal.restore(&image).expect("a valid image");
+        }
         store.journal.restart(self.last_writer, now.wall_us);
         store.failures = Some(Random::from_seed(self.random.next_u64()));
         let mut site = Site::new(Arc::clone(&store.journal), &slots, self.regions - 1, now);
         site.limits = self.limits;
         let catch_up = CatchUp::new(self.random.one_in(2), self.step * STEP_US);
-        let sources = self.primaries.values().filter(|one| self.is_strict() && one.region == 0);
+        // A former primary can end the wait before the unconfirmed writes of its successor have arrived.
+        let has_source = self.is_strict() && self.replacement != Promotion;
+        let sources = self.primaries.values().filter(|one| has_source && one.region == 0);
         let keys =
             sources.flat_map(|one| &one.store.keys).filter(|(slot, _)| **slot < GROWING_KEYS);
         let required = keys.map(|(slot, key)| (*slot, tokens_of(key))).collect();
@@ -201,7 +263,7 @@ impl World {
 
     /// Returns whether clients never see stale data, or a full sync in progress.
     fn is_strict(&self) -> bool {
-        self.catch_up_timeout_us == u64::MAX && !self.has_split_brain
+        self.catch_up_timeout_us == u64::MAX && self.replacement != SplitBrain
     }
 
     fn inject_fault(&mut self) {
@@ -227,13 +289,16 @@ impl World {
     fn replace_primary(&mut self) {
         let id = self.random_primary();
         let Some(mut old) = self.primaries.remove(&id) else { return };
-        let is_lossy = self.loses_data && old.region > 0;
+        let is_lossy = matches!(self.replacement, DataLoss | SplitBrain) && old.region > 0;
         let age = match self.random.below(4) {
             _ if !is_lossy || old.snapshots.is_empty() => None,
             0 => Some(self.random_index(old.snapshots.len())),
             _ => Some(self.random_index(old.snapshots.len().min(3))),
         };
-        let (mut snapshots, current) = (old.snapshots.clone(), old.snapshot());
+        let is_graceful =
+            self.replacement == Graceful && self.mutation != Some(Mutation::OmitSpooledBacklog);
+        let current = if is_graceful { old.last_snapshot() } else { old.snapshot() };
+        let mut snapshots = old.snapshots.clone();
         snapshots.truncate(snapshots.len() - age.unwrap_or(0));
         let restored = age.and_then(|_| snapshots.last()).unwrap_or(&current).clone();
         let is_emptied = is_lossy && self.random.one_in(4);
@@ -241,7 +306,7 @@ impl World {
         match self.mutation {
             Some(Mutation::RetainMarks) => data.journal.marks = current.journal.marks,
             Some(Mutation::LoseRecords) => {
-                data.keys.values_mut().for_each(|key| key.records.clear());
+                data.keys.values_mut().for_each(StoredKey::lose_records);
             }
             Some(Mutation::LoseBacklog) => data.journal.entries.clear(),
             _ => {}
@@ -256,7 +321,11 @@ impl World {
         }
         self.outcome.crashes += 1;
         self.outcome.conflicts += std::mem::take(&mut old.store.conflicts);
-        if is_lossy && self.has_split_brain {
+        if self.replacement == Promotion && self.mutation != Some(Mutation::TrustFormerPrimary) {
+            // Its replica acknowledges nothing more.
+            old.site.replicated = old.site.complete();
+        }
+        if is_lossy && self.replacement == SplitBrain || self.replacement == Promotion {
             old.runs_until = Some(self.step + self.random.below(60));
             self.primaries.insert(id, old);
         }
@@ -273,6 +342,7 @@ impl World {
         let Some(target) = target.filter(|_| runs_until.is_none() && *slots.get(slot)) else {
             return;
         };
+        self.has_migrated = true;
         let moved = SlotMap::from_fn(|other| other == slot);
         let (mut key, mut state) = (None, Update::reset(&moved, Marks::default()));
         for (id, is_target) in [(source, false), (target, true)] {
@@ -290,7 +360,7 @@ impl World {
             if let Some(key) =
                 key.as_mut().filter(|_| self.mutation == Some(Mutation::MigrateWithoutRecords))
             {
-                key.records.clear();
+                key.lose_records();
             }
             primary.slots =
                 primary.slots.zip(&moved, |own, is_moved| if *is_moved { is_target } else { *own });
@@ -306,7 +376,9 @@ impl World {
         let is_ordered = self.random.one_in(8) && u32::from(self.ordered) < TOKENS_MAX;
         let slot = if is_ordered { KEYS } else { slot };
         let primary = self.primaries.get_mut(&id).filter(|primary| *primary.slots.get(slot));
-        let Some(primary) = primary else { return };
+        let has_clients =
+            |one: &&mut Primary| one.runs_until.is_none() || self.replacement == SplitBrain;
+        let Some(primary) = primary.filter(has_clients) else { return };
         let (now, writer) = (primary.now(self.step), primary.store.journal.writer());
         if !primary.is_open(self.catch_up_timeout_us, now)
             && self.mutation != Some(Mutation::ServeEarly)
@@ -326,8 +398,8 @@ impl World {
         let writes = workload::run(&mut self.random, &mut self.ledger, (slot, &mut key), writer);
         if !writes.is_empty() {
             key.originate(&writes);
-            primary.store.commit();
         }
+        primary.store.commit();
     }
 
     fn advance(&mut self) {
@@ -336,7 +408,7 @@ impl World {
         self.primaries.retain(|_, primary| primary.runs_until.is_none_or(|until| step < until));
         for primary in self.primaries.values_mut() {
             let now = primary.now(step);
-            primary.tick(now);
+            primary.tick(now, self.mutation);
             self.outcome.full_syncs += primary.site.take_finished_syncs().len() as u64;
             if primary.is_open(self.catch_up_timeout_us, now) && is_strict {
                 self.outcome.violation =
@@ -376,7 +448,7 @@ impl World {
             return self.disconnect(pair);
         };
         let is_slow = self.step < FAULT_STEPS && self.random.one_in(3);
-        if from.is_some_and(|from| from == to || self.partitions.contains(&(from, to))) || is_slow {
+        if from.is_some_and(|from| from == to || self.is_partitioned(from, to)) || is_slow {
             return;
         }
         let Some(mut connection) = self.connections.remove(&pair) else {
@@ -387,13 +459,18 @@ impl World {
         for _ in 0..=self.random.below(4) {
             let Some(frame) = connection.frames.front_mut() else { break };
             let now = receiver.now(self.step);
+            // Without a loss of data, no primary is stale, and no deletion may be undone.
             if frame.is_full_sync
+                && matches!(self.replacement, DataLoss | SplitBrain)
                 && receiver.store.journal.marks().values().any(|one| one.is_partial)
             {
                 self.ledger.note_full_sync(receiver.region);
             }
             receiver.site.batch_entries = if self.random.one_in(2) { 1 } else { 16 };
-            match receiver.site.receive(&mut receiver.store, frame, now) {
+            let complete = receiver.site.complete();
+            let result = receiver.site.receive(&mut receiver.store, frame, now);
+            self.has_late_write |= receiver.site.complete() < complete;
+            match result {
                 Ok(()) => {}
                 Err(Rejection::Unavailable(_)) => break,
                 Err(_) => is_open = false,
@@ -424,16 +501,33 @@ impl World {
         self.last_id += 1;
         let (session, sender) = (self.last_id, &self.primaries[&from]);
         let (offer, own) = (sender.site.offer(session), sender.region);
+        let credentials = sender.site.credentials(0);
         let receiver = self.primaries.get_mut(&to).expect("the caller has checked it");
         let (now, other) = (receiver.now(self.step), receiver.region);
+        let peer = peer_index(other, own);
+        let admitted = match self.mutation {
+            Some(Mutation::TrustFormerPrimary) => {
+                let slots = offer.marks.map(Option::is_some);
+                let rival = receiver.site.rivals(peer, offer.writer, &slots, now).next();
+                rival.map_or(Ok(()), |_| Err(activeactive::site::Rejection::Rival))
+            }
+            _ => receiver.site.admit(peer, &offer, &credentials, now),
+        };
         let accepted =
-            receiver.site.accept(&mut receiver.store, peer_index(other, own), &offer, now);
+            admitted.and_then(|()| receiver.site.accept(&mut receiver.store, peer, &offer, now));
+        // Nothing else causes a full sync in such a run.
+        let is_intact =
+            self.replacement == Promotion && self.limits.memory == u64::MAX && !self.has_late_write;
+        let is_stale = accepted.as_ref().is_ok_and(|plan| plan.is_full_sync);
+        if is_intact && is_stale && receiver.runs_until.is_none() {
+            self.outcome.violation = Some("a promoted primary needs a full sync".to_owned());
+        }
         if let Some((mut plan, sender)) = accepted.ok().zip(self.primaries.get_mut(&from)) {
             self.mutation
                 .iter()
                 .for_each(|one| one.alter_plan(&mut plan, offer.writer, self.last_writer));
             let now = sender.now(self.step);
-            sender.site.open(session, peer_index(own, other), plan, now);
+            sender.site.open(session, peer_index(own, other), plan, false, now);
             self.connections.insert((from, to), Connection { session, ..Connection::default() });
         }
     }

@@ -97,6 +97,10 @@ pub enum Fault {
     RegionPartition,
     /// A manual or forced failover in an active-active region
     Failover,
+    /// A node of an active-active region reaches the other regions, but not the rest of its own
+    FormerPrimary,
+    /// All nodes of an active-active region shut down and restart during a partition
+    GracefulRestart,
     /// All nodes of an active-active region restart with an older copy of their data files
     OldRegion,
     /// All nodes of an active-active region restart with empty disks
@@ -105,8 +109,10 @@ pub enum Fault {
 
 impl Fault {
     /// The faults that an active-active deployment draws from.
-    pub(super) const IN_ACTIVE_REGIONS: [Fault; 13] = [
+    pub(super) const IN_ACTIVE_REGIONS: [Fault; 15] = [
         Fault::RegionPartition,
+        Fault::FormerPrimary,
+        Fault::GracefulRestart,
         Fault::Failover,
         Fault::OldRegion,
         Fault::LostRegion,
@@ -124,6 +130,7 @@ impl Fault {
     pub(super) fn needs_active_regions(self) -> bool {
         use Fault::{Failover, LostRegion, OldRegion, RegionPartition};
         matches!(self, RegionPartition | Failover | OldRegion | LostRegion)
+            || matches!(self, Fault::FormerPrimary | Fault::GracefulRestart)
     }
 
     pub(super) fn applies_to(self, topology: Topology) -> bool {

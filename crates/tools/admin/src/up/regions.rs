@@ -179,6 +179,13 @@ fn write_peers(options: &Options, index: u16, count: u16) -> Result<PathBuf, Str
     };
     let kept = directives.iter().flatten().filter(|words| !is_own(words));
     let mut lines: Vec<String> = kept.map(|words| conf::line(words)).collect();
+    if !directives
+        .iter()
+        .flatten()
+        .any(|words| words.first().is_some_and(|name| name == b"region-pubsub"))
+    {
+        lines.push("region-pubsub yes".to_owned());
+    }
     let mut peers = vec!["region-peers".to_owned()];
     for other in (0..count).filter(|&other| other != index) {
         // Three addresses survive the loss of a node; the others are discovered.

@@ -71,6 +71,9 @@ fn active_active(
             fields.refused("activeActive", "has a name with other than letters, digits and -_.")
         );
     }
+    if !settings::has(settings, "region-pubsub") {
+        settings.push(("region-pubsub".to_owned(), "yes".to_owned()));
+    }
     settings.push(("region-name".to_owned(), regions.region));
     settings.push(("region-peers".to_owned(), peers.join(" ")));
     Ok(RegionLink { password: password(regions.password), ..RegionLink::default() })

@@ -218,7 +218,7 @@ fn regions_keep_their_own_elections() {
     let group = own(&format!("{{activeActive: {{region: a, peers: {peers}}}}}")).unwrap();
     let settings: Vec<_> =
         group.settings.iter().map(|(name, value)| format!("{name} {value}")).collect();
-    assert_eq!(settings, ["region-name a", "region-peers b=b:1,b:2 c=c:1"]);
+    assert_eq!(settings, ["region-pubsub yes", "region-name a", "region-peers b=b:1,b:2 c=c:1"]);
 }
 
 #[test]

@@ -105,7 +105,7 @@ impl Contact {
         let is_due = self.announce_at.is_some_and(|at| now >= at || self.sent != *own);
         if let Some((link, connection)) = self.link.as_ref().zip(self.connection.filter(|_| is_due))
         {
-            link.send(connection, Outgoing::Greeting(own.to_bytes()));
+            link.send(connection, Outgoing::OldGreeting(own.to_bytes()));
             (self.announce_at, self.sent) = (None, own.clone());
         }
     }

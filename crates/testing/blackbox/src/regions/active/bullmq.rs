@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 const JOBS: u64 = 20_000;
+/// The number of jobs whose results the producer waits for. It adds 50 per second.
+const AWAITED_JOBS: u64 = 500;
 /// The number of jobs after which the link is interrupted or restored. The producer adds them in about 1 s.
 const PHASE_JOBS: u64 = 1_000;
 
@@ -55,6 +57,26 @@ pub(super) fn jobs(program: &Program, scale_percent: u64) -> Outcome {
     pair.heal()?;
     check(&journal(), count)?;
     println!("{count} jobs ran once with their data, through {} interruptions", phases / 2);
+    Ok(())
+}
+
+/// Fails unless a producer receives the result of each job, with its `QueueEvents` connected to the workers' region.
+pub(super) fn results(program: &Program) -> Outcome {
+    workers::bullmq()?;
+    let pair = Regions::pair(program, "active-bullmq-results")?;
+    let directory = workspace::scratch("active-bullmq-results-programs")?;
+    let [near, far] = [0, 1].map(|region| pair.primary(region).port.to_string());
+    let start = |arguments: &[&str]| {
+        let mut node = run::command("node", &[&["bullmq_regions.js"], arguments].concat());
+        node.current_dir(workers::programs()).env("JOURNAL", &directory);
+        Process::start(node, &directory.join(format!("{}.log", arguments[0])))
+    };
+    let _worker = start(&["worker", &far])?;
+    let mut caller = start(&["caller", &near, &AWAITED_JOBS.to_string(), &far])?;
+    ensure(caller.wait(LIMIT_MS)?.success(), || {
+        format!("a result did not arrive; the logs are in {}", directory.display())
+    })?;
+    println!("{AWAITED_JOBS} results have arrived");
     Ok(())
 }
 

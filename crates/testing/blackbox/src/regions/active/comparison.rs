@@ -47,7 +47,7 @@ impl Comparison {
         };
         let group = [start("primary")?, start("replica")?];
         group[1].follow(group[0].port)?;
-        Ok(Comparison { group, pair: Regions::named_pair(program, name, settings)? })
+        Ok(Comparison { group, pair: Regions::named(program, name, 2, settings)? })
     }
 
     /// Returns the servers that take the writes: the primary and the first region.

@@ -2,7 +2,7 @@
 //! limits on memory are enforced, because the other results depend on the host.
 
 use super::comparison::Comparison;
-use super::deployment::{LIMIT_MS, Regions, send, send_over};
+use super::deployment::{LIMIT_MS, Regions, send, send_all, send_over};
 use super::workloads::{Row, WORKLOADS, Workload};
 use base::clock;
 use harness::failure::{Failure, Outcome, ensure};
@@ -11,6 +11,7 @@ use harness::program::Program;
 use harness::wire::{ValueExt, Wire};
 use harness::{run, wait, workspace};
 use std::collections::VecDeque;
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
@@ -21,6 +22,25 @@ const CHANGED_KEYS: u64 = 100_000;
 const WRITES_PER_S: [u64; 3] = [50_000, 20_000, 10_000];
 const LOAD_MS: u64 = 10_000;
 const SATURATED_WRITES: u64 = 300_000;
+/// The commands of the table at saturation. `#` stands for a random number, and `@` for a value of 64 bytes.
+const SATURATED: [(&str, &str); 8] = [
+    ("SET", "SET key:# @"),
+    ("INCR", "INCR count:#"),
+    ("HSET, 8 fields", "HSET hash:# a # b # c # d # e # f # g # h @"),
+    ("SADD", "SADD set #"),
+    ("ZINCRBY", "ZINCRBY scores 1 #"),
+    ("LPUSH", "LPUSH list @"),
+    ("XADD MAXLEN ~", "XADD stream MAXLEN ~ 10000 * field @"),
+    ("JSON.SET", r#"JSON.SET document:# $ {"text":"@"}"#),
+];
+/// The size of the large operations, the commands that fill a key or the database for each, and the operation.
+const LARGE_ELEMENTS: u64 = 300_000;
+const LARGE: [(&str, &str, &str); 4] = [
+    ("FLUSHALL ASYNC, keys", "SET key:# value", "FLUSHALL ASYNC"),
+    ("RENAME, members", "SADD set member:#", "RENAME set renamed"),
+    ("UNLINK, members", "SADD set member:#", "UNLINK set"),
+    ("UNLINK, incremented members", "ZINCRBY scores 1 member:#", "UNLINK scores"),
+];
 /// The duration and the rate of the load for each row of the cost table.
 const ROW_MS: u64 = 2_000;
 const ROW_STEPS_PER_MS: u64 = 10;
@@ -132,33 +152,82 @@ fn probe_lags(pair: &Regions) -> Outcome<Vec<u64>> {
     Ok(lags)
 }
 
-/// Compares the CPU time of pipelined SETs at the highest rate with that on a primary with a replica.
+/// Compares the CPU time of pipelined commands at the highest rate with that on a primary with a replica.
 pub(super) fn saturated(program: &Program, scale_percent: u64) -> Outcome {
     let comparison = Comparison::start(program, "active-cost-saturated", &[])?;
     let count = SATURATED_WRITES * scale_percent / 100;
-    let usage = comparison.measure(|| {
-        for node in comparison.writers() {
-            let mut benchmark =
-                program.benchmark().ok_or_else(|| Failure::new("there is no benchmark tool"))?;
-            benchmark.args([
-                "-h",
-                "127.0.0.1",
-                "-p",
-                &node.port.to_string(),
-                "-n",
-                &count.to_string(),
-            ]);
-            benchmark.args(["-q", "-r", "1000000", "-P", "32", "-c", "8"]);
-            run::output(benchmark.args(["SET", "key:__rand_int__", &"v".repeat(64)]))?;
-        }
-        Ok(count)
-    })?;
-    let ([primary, replica, writer, receiver], ratio) = (usage.cpu_us, usage.cpu_ratio());
-    println!(
-        "{count} SETs, CPU time of each: primary {primary:.2} µs, replica {replica:.2} µs, writing region {writer:.2} µs, \
-         other region {receiver:.2} µs; ratio {ratio:.2} (target: 2)"
-    );
+    println!("| Command | Primary, µs | Replica | Writing region | Other region | Ratio |");
+    println!("|---|--:|--:|--:|--:|--:|");
+    for (name, command) in SATURATED {
+        let command = command.replace('#', "__rand_int__").replace('@', &"v".repeat(64));
+        let usage = comparison.measure(|| {
+            for node in comparison.writers() {
+                let mut benchmark = program
+                    .benchmark()
+                    .ok_or_else(|| Failure::new("there is no benchmark tool"))?;
+                benchmark.args(["-h", "127.0.0.1", "-p", &node.port.to_string()]);
+                benchmark.args([
+                    "-n",
+                    &count.to_string(),
+                    "-q",
+                    "-r",
+                    "100000",
+                    "-P",
+                    "32",
+                    "-c",
+                    "8",
+                ]);
+                run::output(benchmark.args(command.split(' ')))?;
+            }
+            Ok(count)
+        })?;
+        let ([primary, replica, writer, receiver], ratio) = (usage.cpu_us, usage.cpu_ratio());
+        println!(
+            "| {name} | {primary:.2} | {replica:.2} | {writer:.2} | {receiver:.2} | {ratio:.1} |"
+        );
+    }
     comparison.pair.heal().map(drop)
+}
+
+/// Prints the CPU time of operations on large keys and databases, and by how much they raise the receiver's peak memory.
+pub(super) fn large(program: &Program, scale_percent: u64) -> Outcome {
+    let count = LARGE_ELEMENTS * scale_percent / 100;
+    println!(
+        "| Operation on {count} | Primary and replica, ms | Both regions | Data, MB | Additional memory of the other region |"
+    );
+    println!("|---|--:|--:|--:|--:|");
+    for (name, fill, operation) in LARGE {
+        let comparison = Comparison::start(program, "active-cost-large", &[])?;
+        let receiver = comparison.pair.primary(1);
+        for node in comparison.writers() {
+            send(node, (0..count).map(|number| fill.replace('#', &number.to_string())))?;
+        }
+        comparison.pair.wait_until_confirmed()?;
+        comparison.settle()?;
+        let data_mb = receiver.info("memory", "used_memory").parse::<u64>().unwrap_or(0) >> 20;
+        let process = format!("/proc/{}", receiver.info("server", "process_id"));
+        // This resets the peak to the current size.
+        fs::write(format!("{process}/clear_refs"), "5")?;
+        let before_kb = peak_kb(&process)?;
+        let usage = comparison.measure(|| {
+            comparison.writers().into_iter().try_for_each(|node| send_all(node, operation))?;
+            Ok(1_000)
+        })?;
+        let [primary, replica, writer, other] = usage.cpu_us;
+        let (plain, regions) = (primary + replica, writer + other);
+        let growth_mb = peak_kb(&process)?.saturating_sub(before_kb) >> 10;
+        println!("| {name} | {plain:.0} | {regions:.0} | {data_mb} | {growth_mb} |");
+        comparison.pair.heal()?;
+    }
+    Ok(())
+}
+
+/// Returns the peak resident memory of the process whose directory is `process`.
+fn peak_kb(process: &str) -> Outcome<u64> {
+    let status = fs::read_to_string(format!("{process}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or_default();
+    let number = line.split_whitespace().next().and_then(|number| number.parse().ok());
+    number.ok_or_else(|| Failure::new("the kernel reports no peak memory"))
 }
 
 /// Prints the CPU time and the bytes per command of each workload, at a fixed rate and with append-only files.

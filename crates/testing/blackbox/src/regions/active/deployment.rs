@@ -76,9 +76,14 @@ impl Regions {
         })
     }
 
-    /// Starts two regions of one server each, with `region-name` and `settings`.
-    pub(super) fn named_pair(program: &Program, name: &str, settings: &[&str]) -> Outcome<Regions> {
-        Regions::start(program, name, (2, 1), |region, peers| named(region, peers, settings))
+    /// Starts `count` regions of one server each, with `region-name` and `settings`.
+    pub(super) fn named(
+        program: &Program,
+        name: &str,
+        count: usize,
+        settings: &[&str],
+    ) -> Outcome<Regions> {
+        Regions::start(program, name, (count, 1), |region, peers| named(region, peers, settings))
     }
 
     fn start(

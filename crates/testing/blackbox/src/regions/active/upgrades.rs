@@ -148,7 +148,7 @@ fn with_each_pair(
     let missing =
         || Failure::new("pass the binary of an earlier release with --previous").missing();
     let previous = previous.ok_or_else(missing)?;
-    case(&mut Regions::named_pair(previous, &format!("{name}-aof"), &["appendonly yes"])?)
+    case(&mut Regions::named(previous, &format!("{name}-aof"), 2, &["appendonly yes"])?)
         .during(|| "with append-only files".to_owned())?;
     case(&mut Regions::pair(previous, &format!("{name}-rdb"))?)
         .during(|| "with snapshots".to_owned())

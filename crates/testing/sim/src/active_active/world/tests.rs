@@ -19,6 +19,7 @@ impl World {
     fn scripted(seed: u64) -> World {
         let mut world = World::new(seed, None);
         world.primaries.clear();
+        world.absent = None;
         (world.regions, world.step, world.catch_up_timeout_us) = (2, FAULT_STEPS, 0);
         world.limits = Space { memory: u64::MAX, disk: 0 };
         world
@@ -120,6 +121,28 @@ fn a_region_that_rejoins_from_two_shards_retains_its_writes() {
         world.primaries.get_mut(&first).unwrap().store.failures = None;
         world.settle();
         assert_eq!(world.primaries[&first].store.keys[&SLOT].elements.len(), 3, "seed {seed}");
+        assert_eq!(world.run().violation, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn two_regions_whose_backlogs_have_overflowed_do_not_hold_their_clients_at_once() {
+    for seed in 1..=8 {
+        let mut world = World::scripted(seed);
+        let [one, other] = [0, 1].map(|region| world.start_empty(region, 0..SLOTS));
+        world.settle();
+        for (member, link) in [(0, (one, other)), (1, (other, one))] {
+            world.write(link.0, |key| workload::assign(key, &Tag::Member.with(&[member]), b""));
+            world.overflow(link);
+            // The failures divide the full sync into several frames.
+            world.primaries.get_mut(&link.0).unwrap().store.failures =
+                Some(Random::from_seed(seed));
+        }
+        for _ in 0..10 * SETTLE_STEPS {
+            world.advance();
+            assert!(!world.primaries.values().all(|one| one.site.is_partial()), "seed {seed}");
+        }
+        assert_eq!(world.outcome.full_syncs, 2, "seed {seed}");
         assert_eq!(world.run().violation, None, "seed {seed}");
     }
 }

@@ -181,7 +181,7 @@ impl ActiveWorld<'_> {
             Reply::Unknown => return false,
         };
         let change = ledger.borrow_mut().end_removal(key, &tokens);
-        if !session.risk.may_be_stale {
+        if !session.risk.may_undo_removals {
             self.acknowledge(session, key, change);
         }
         if let (Some(Mutation::RevertedRemoval), Some(&token)) =

@@ -5,10 +5,10 @@ use super::world::{ActiveWorld, Risk};
 use crate::deployment::faults::Fault;
 use crate::deployment::rounds::Strike;
 use crate::deployment::setup::{PORT, Region, SENTINEL_PORT};
-use crate::deployment::world::Checked;
+use crate::deployment::world::{Checked, World};
 use crate::kernel::HostId;
 use futures_util::FutureExt;
-use futures_util::future::{join_all, select, try_join_all};
+use futures_util::future::{join, join_all, select, try_join_all};
 use std::pin::pin;
 
 /// The time within which the faults of a round begin.
@@ -32,7 +32,8 @@ impl ActiveWorld<'_> {
                 let is_damaged =
                     strikes.iter().any(|(one, node)| one.damages() && region.nodes.contains(node));
                 let is_possible = match fault {
-                    Fault::Failover => region.has_replicas(),
+                    Fault::Failover | Fault::FormerPrimary => region.has_replicas(),
+                    Fault::GracefulRestart => region.nodes.len() == 1 && !is_damaged,
                     Fault::Reconfiguration => region.is_cluster,
                     _ => !(fault.damages() && is_damaged),
                 };
@@ -47,6 +48,7 @@ impl ActiveWorld<'_> {
                 let (index, node, risk) = self.pick(&targets);
                 risks[index].may_lose_writes |= risk.may_lose_writes;
                 risks[index].may_be_stale |= risk.may_be_stale;
+                risks[index].may_undo_removals |= risk.may_undo_removals;
                 strikes.push((fault, node));
             }
         }
@@ -85,9 +87,11 @@ impl ActiveWorld<'_> {
             && !matches!(fault, Fault::RegionPartition | Fault::Reconfiguration);
         let is_durable =
             region.nodes.len() == 1 && region.persistence.contains("always") && !fault.damages();
+        let may_serve_old_data = fault.restarts() && !self.setup.has(LONG_CATCH_UP);
         Risk {
             may_lose_writes: may_fail_over || fault.restarts() && !is_durable,
-            may_be_stale: may_fail_over || fault.restarts() && !self.setup.has(LONG_CATCH_UP),
+            may_be_stale: may_fail_over || may_serve_old_data,
+            may_undo_removals: may_serve_old_data,
         }
     }
 
@@ -105,6 +109,11 @@ impl ActiveWorld<'_> {
         self.count("faults", 1);
         match fault {
             Fault::RegionPartition => self.block(self.draw_partition(region), end).await,
+            Fault::FormerPrimary => self.block(World::paths(node, region.nodes.clone()), end).await,
+            Fault::GracefulRestart => {
+                let partition = self.block(self.draw_partition(region), end);
+                join(partition, self.shut_down(node)).await;
+            }
             Fault::Failover => self.request_failover(node).await,
             Fault::Reconfiguration => {
                 select(end, pin!(self.move_slots(region.nodes.clone(), &TAGS))).await;
@@ -138,6 +147,13 @@ impl ActiveWorld<'_> {
             paths.extend(others.iter().filter(|_| is_inbound).map(|&other| (other, own)));
         }
         paths.into_iter()
+    }
+
+    /// Stops a node with a snapshot. Its supervisor starts it again.
+    async fn shut_down(&self, node: HostId) {
+        self.sleep(self.between(0, WINDOW_MS)).await;
+        self.note(format_args!("administrator to node {node}: SHUTDOWN SAVE"));
+        self.connect(self.setup.admin(), node, PORT).text("SHUTDOWN SAVE").await;
     }
 
     async fn request_failover(&self, node: HostId) {

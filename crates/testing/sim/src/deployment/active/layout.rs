@@ -22,8 +22,14 @@ const NODES_MAX: usize = 9;
 /// The number of shards and of nodes per shard. A region with several shards is a cluster, and the first 3 are not.
 const SHAPES: [(usize, usize); 7] = [(1, 1), (1, 1), (1, 3), (2, 1), (3, 1), (2, 2), (3, 2)];
 /// A run has about a third of these settings.
-const OPTIONAL: [&str; 4] =
-    ["io-threads 1", "repl-backlog-size 16kb", "repl-diskless-sync no", "aof-use-rdb-preamble no"];
+const OPTIONAL: [&str; 6] = [
+    "io-threads 1",
+    "repl-backlog-size 16kb",
+    "repl-diskless-sync no",
+    "aof-use-rdb-preamble no",
+    "acl-replication yes",
+    "encryption-key-file keys",
+];
 
 impl Setup {
     pub(in crate::deployment) fn draw_active(options: &Options, random: &mut Random) -> Setup {

@@ -48,7 +48,7 @@ pub(super) const COLLECTIONS: [&Collection; 8] = [
 ];
 
 /// Writes of which only the convergence is checked. Some fail, depending on the type and existence of their key.
-pub(super) const UNCHECKED_WRITES: [&str; 30] = [
+pub(super) const UNCHECKED_WRITES: [&str; 35] = [
     "SETBIT @bitmap % 1",
     "APPEND @text %",
     "PFADD @visitors %",
@@ -75,6 +75,12 @@ pub(super) const UNCHECKED_WRITES: [&str; 30] = [
     "SET @mixed %",
     "SADD @mixed %",
     "HINCRBY @mixed count %",
+    // A command is split at spaces, so the script has tabs.
+    "EVAL for\ti=1,%\tdo\tredis.call('SADD',KEYS[1],i)end 1 @large",
+    "COPY @large @mixed REPLACE",
+    "SPOP @large %",
+    "UNLINK @large",
+    "ACL SETUSER reader on >% +@read",
     "RENAME @mixed @renamed",
     "RENAME @queue @mixed",
     "DEL @mixed @bitmap @visitors @document",

@@ -11,8 +11,10 @@ use std::ops::Deref;
 pub(super) struct Risk {
     /// The region can lose writes that it has acknowledged and not yet delivered.
     pub(super) may_lose_writes: bool,
-    /// A primary can serve clients without all confirmed writes. Its deletions and overwrites can then be undone.
+    /// A primary can serve clients without all confirmed writes. Its overwrites are then concurrent with those.
     pub(super) may_be_stale: bool,
+    /// The region can lose confirmed writes and then serve clients, whose removals a full sync undoes. A failover cannot cause that.
+    pub(super) may_undo_removals: bool,
 }
 
 /// The shared state. No task retains a borrow while it waits.
