@@ -111,6 +111,8 @@ fn a_cluster_is_measured_while_its_slots_move() {
             let Some(key) = request.strip_prefix("GET ") else { return ok(request) };
             let slot = keyspace::Slot::of(key.as_bytes()).0;
             match (slot, is_first) {
+                // Both nodes refuse it, because the clients of one can send all requests.
+                _ if key == "foo" => b"-ERR refused\r\n".to_vec(),
                 (..=4_000, true) | (4_001.., false) => ok(request),
                 (..=8_000, true) => format!("-MOVED {slot} 127.0.0.1:{}\r\n", ports[1]).into(),
                 _ => b"-ERR never here\r\n".to_vec(),
