@@ -2,7 +2,7 @@
 
 use super::{FAULT_STEPS, World};
 use crate::active_active::store::LockedKey;
-use crate::active_active::workload::{self, KEYS, SLOTS, TOKEN_KEYS, Writes};
+use crate::active_active::workload::{self, DOCUMENT_KEY, KEYS, SLOTS, TOKEN_KEYS, Writes};
 use activeactive::backlog::Space;
 use activeactive::element::{Disclosure, Element};
 use activeactive::{Key, SlotMap, Tag};
@@ -34,9 +34,13 @@ impl World {
     }
 
     fn write(&mut self, id: u64, command: impl FnOnce(&mut LockedKey<'_>) -> Writes) {
+        self.write_to(id, SLOT, command);
+    }
+
+    fn write_to(&mut self, id: u64, slot: u16, command: impl FnOnce(&mut LockedKey<'_>) -> Writes) {
         let primary = self.primaries.get_mut(&id).unwrap();
         primary.now(self.step);
-        let mut key = primary.store.key(SLOT);
+        let mut key = primary.store.key(slot);
         let writes = command(&mut key);
         key.originate(&writes);
         primary.store.commit();
@@ -127,22 +131,21 @@ fn a_region_that_rejoins_from_two_shards_retains_its_writes() {
 
 #[test]
 fn two_regions_whose_backlogs_have_overflowed_do_not_hold_their_clients_at_once() {
-    for seed in 1..=8 {
-        let mut world = World::scripted(seed);
-        let [one, other] = [0, 1].map(|region| world.start_empty(region, 0..SLOTS));
-        world.settle();
-        for (member, link) in [(0, (one, other)), (1, (other, one))] {
-            world.write(link.0, |key| workload::assign(key, &Tag::Member.with(&[member]), b""));
-            world.overflow(link);
-            // The failures divide the full sync into several frames.
-            world.primaries.get_mut(&link.0).unwrap().store.failures =
-                Some(Random::from_seed(seed));
+    let mut world = World::scripted(1);
+    let [one, other] = [0, 1].map(|region| world.start_empty(region, 0..SLOTS));
+    world.settle();
+    for (field, link) in [(0, (one, other)), (1, (other, one))] {
+        // Each key fills a frame, so that both full syncs are still being sent when their first frames arrive.
+        for slot in SLOT..DOCUMENT_KEY {
+            let (name, value) = (Tag::Field.with(&[field]), vec![b'v'; 64 << 10]);
+            world.write_to(link.0, slot, |key| workload::assign(key, &name, &value));
         }
-        for _ in 0..10 * SETTLE_STEPS {
-            world.advance();
-            assert!(!world.primaries.values().all(|one| one.site.is_partial()), "seed {seed}");
-        }
-        assert_eq!(world.outcome.full_syncs, 2, "seed {seed}");
-        assert_eq!(world.run().violation, None, "seed {seed}");
+        world.overflow(link);
     }
+    for _ in 0..2 * SETTLE_STEPS {
+        world.advance();
+        assert!(!world.primaries.values().all(|one| one.site.is_partial()));
+    }
+    assert_eq!(world.primaries[&one].store.keys[&SLOT].elements.len(), 2);
+    assert_eq!(world.run().violation, None);
 }
