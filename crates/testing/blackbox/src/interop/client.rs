@@ -225,10 +225,12 @@ fn capture(
 }
 
 /// Returns whether a line is an explanation for human readers, which each CLI words differently: a comment before a
-/// report, or one of the closing notes of `--cluster help`.
+/// report, or one of the closing notes of `--cluster help`. The help for placement rules, which only Redoubt has, is one too.
 pub(super) fn is_explanation(line: &str) -> bool {
     line.starts_with("# ")
         || line.starts_with("  --cluster-yes  ")
+        || line.contains("set-placement")
+        || line.contains("--cluster-placement")
         || line
             .contains("check, fix, reshard, del-node, set-timeout, info, rebalance, call, import")
 }
