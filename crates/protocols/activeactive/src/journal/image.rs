@@ -75,7 +75,8 @@ impl Image {
 impl Journal {
     /// Returns the image, or `None` if the journal is not in use. Reads nothing from disk.
     pub fn image(&self) -> Option<Image> {
-        let (mut state, all) = (self.state.lock(), SlotMap::all(true));
+        let mut state = self.state.lock();
+        let all = SlotMap::all(true);
         let mut image = Image { update: state.export(&all)?.encode(), ..Image::default() };
         if state.backlog.space().disk > 0 {
             image.segments = state.backlog.segments();

@@ -219,7 +219,9 @@ fn clear(editor: &mut Editor<'_>, origin: &Origin) {
 }
 
 fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_>) {
-    let (mut element, tag, stamp) = (editor.load(name), name.tag(), origin.stamp);
+    let mut element = editor.load(name);
+    let tag = name.tag();
+    let stamp = origin.stamp;
     let was_edited = !element.edits.is_empty() || element.dispute.is_some() && tag.is_editable();
     let value = reset.value.filter(|_| !element.resets.covers(stamp));
     element.supersede(|other| origin.covers(other) || reset.superseded.covers(other));
@@ -274,7 +276,8 @@ fn increment(
     run: &Run,
     (expected, after): (Option<&[u8]>, &[u8]),
 ) {
-    let (mut element, before) = (editor.load(name), editor.get(name));
+    let mut element = editor.load(name);
+    let before = editor.get(name);
     let applied = element.runs.iter().find(|own| own.first == run.first);
     let is_in_sequence = before.as_deref() == expected
         && applied.is_none_or(|own| own.added.count < run.added.count)

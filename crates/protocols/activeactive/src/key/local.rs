@@ -147,7 +147,8 @@ impl Recorder<'_> {
     }
 
     fn write(&mut self, name: &Name, write: &Write) {
-        let (mut element, stamp) = (self.load(name), self.origin.stamp);
+        let mut element = self.load(name);
+        let stamp = self.origin.stamp;
         let has_value = !matches!(write, Write::Remove | Write::Persist | Write::Edit(_));
         let value = has_value.then(|| self.key.get(name)).flatten();
         match (write, value.as_deref()) {
@@ -177,7 +178,8 @@ impl Recorder<'_> {
                 let rank = (quality, if writer == 0 { stamp.writer } else { writer });
                 let disclosure = if is_sent { Disclosure::Value } else { Disclosure::Digest };
                 element.dispute = Some(Dispute { rank, disclosure, time: stamp.time });
-                let (digest, value) = (digest(value), is_sent.then_some(value));
+                let digest = digest(value);
+                let value = is_sent.then_some(value);
                 Change::Proposal { rank, digest, value }.put(name, self.out);
             }
             (_, value) => {

@@ -79,7 +79,8 @@ fn a_region_that_cannot_evict_stops_merging_above_its_limit() {
     synchronize(&servers);
     let limit = servers[1].info("used_memory") + (2 << 20);
     servers[1].connect().set("maxmemory", &limit.to_string());
-    let (mut client, value) = (servers[0].connect(), "x".repeat(100_000));
+    let mut client = servers[0].connect();
+    let value = "x".repeat(100_000);
     for key in 0..400 {
         client.call(&["set", &key.to_string(), &value]);
     }

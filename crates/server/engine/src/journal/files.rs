@@ -19,7 +19,8 @@ pub(super) struct Extent {
 
 impl Spooled for Extent {
     fn read(&self) -> Option<Vec<u8>> {
-        let (mut file, mut bytes) = (self.file.lock(), vec![0; self.len]);
+        let mut file = self.file.lock();
+        let mut bytes = vec![0; self.len];
         let read =
             file.seek(SeekFrom::Start(self.offset)).and_then(|_| file.read_exact(&mut bytes));
         drop(file);

@@ -81,7 +81,8 @@ pub(super) fn flush(keys: &mut LockedKeys<'_>, db: Option<DbId>, is_atomic: bool
 }
 
 fn flush_shard(keys: &mut LockedKeys<'_>, index: u16, db: DbId) -> Option<()> {
-    let (slots, shard) = (keys.node.data().slots(), keys.shard(index)?);
+    let slots = keys.node.data().slots();
+    let shard = keys.shard(index)?;
     let names =
         |db: DbId| shard.db(db).into_iter().flat_map(Db::iter).map(|one| one.key().to_vec());
     // Any key of the shard can carry the operations to the replicas.

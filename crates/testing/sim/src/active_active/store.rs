@@ -243,7 +243,8 @@ impl MemoryStore {
 
     /// Deletes the records that are no longer needed. With `proposes_early`, disputes are settled before they are stable.
     pub(super) fn sweep(&mut self, proposes_early: bool, horizon_us: u64) {
-        let (marks, times) = (self.journal.marks(), Times { now_us: self.now_us, horizon_us });
+        let marks = self.journal.marks();
+        let times = Times { now_us: self.now_us, horizon_us };
         let mut due: BTreeSet<u16> = self.journal.due_partitions().into_iter().collect();
         if proposes_early {
             due.extend(self.journal.disputed_partitions().0);

@@ -214,7 +214,8 @@ pub(super) fn large(program: &Program, scale_percent: u64) -> Outcome {
             Ok(1_000)
         })?;
         let [primary, replica, writer, other] = usage.cpu_us;
-        let (plain, regions) = (primary + replica, writer + other);
+        let plain = primary + replica;
+        let regions = writer + other;
         let growth_mb = peak_kb(&process)?.saturating_sub(before_kb) >> 10;
         println!("| {name} | {plain:.0} | {regions:.0} | {data_mb} | {growth_mb} |");
         comparison.pair.heal()?;

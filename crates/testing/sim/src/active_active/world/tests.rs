@@ -137,7 +137,8 @@ fn two_regions_whose_backlogs_have_overflowed_do_not_hold_their_clients_at_once(
     for (field, link) in [(0, (one, other)), (1, (other, one))] {
         // Each key fills a frame, so that both full syncs are still being sent when their first frames arrive.
         for slot in SLOT..DOCUMENT_KEY {
-            let (name, value) = (Tag::Field.with(&[field]), vec![b'v'; 64 << 10]);
+            let name = Tag::Field.with(&[field]);
+            let value = vec![b'v'; 64 << 10];
             world.write_to(link.0, slot, |key| workload::assign(key, &name, &value));
         }
         world.overflow(link);
