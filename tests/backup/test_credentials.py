@@ -2,8 +2,8 @@
 
 import json
 
-from harness import Case
-from mocks import Bucket, Container, Issuer
+from harness import Case, wait_for
+from mocks import EXCHANGE, Bucket, Container, Issuer
 
 
 class Credentials(Case):
@@ -42,6 +42,19 @@ class Credentials(Case):
         self.check_s3("variable", AWS_ACCESS_KEY_ID="variable", AWS_SECRET_ACCESS_KEY="secret")
         self.assertIn('"typo" does not exist', self.backup("list", "s3://bucket", code=1, env={"AWS_PROFILE": "typo"}))
 
+    def test_a_running_backup_reads_rotated_aws_keys(self):
+        keys = "[default]\naws_access_key_id = {}\naws_secret_access_key = secret\n"
+        bucket, server = Bucket(), self.server()
+        self.env |= {"AWS_ENDPOINT_URL": bucket.url, "AWS_EC2_METADATA_DISABLED": "true"}
+        self.file(".aws/credentials", keys.format("first"))
+        process = self.run_backup("s3://bucket/prefix", server)
+        # A file that is being rewritten does not interrupt the backup.
+        self.file(".aws/credentials", "")
+        wait_for("the warning", lambda: server("INCR", "n") and "Failed to renew" in process.log())
+        self.assertNotIn("Failed to store", process.log())
+        self.file(".aws/credentials", keys.format("second"))
+        wait_for("the new key", lambda: server("INCR", "n") and "Credential=second/" in bucket.requests[-1][3])
+
     def test_aws_metadata_can_be_disabled(self):
         issuer = Issuer()
         env = {"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": issuer.url}
@@ -55,6 +68,42 @@ class Credentials(Case):
         server("SET", "k", "v")
         self.backup("run", "gs://bucket/prefix", server.address, "--once")
         self.assertEqual(self.restored("gs://bucket/prefix")("GET", "k"), "v")
+
+    def external_account(self, issuer, source, name="account.json", **fields):
+        self.env |= {"GCE_METADATA_HOST": issuer.address, "GCE_METADATA_IP": issuer.address}
+        fields |= {name: EXCHANGE[name] for name in ("audience", "subject_token_type")}
+        fields |= {"type": "external_account", "token_url": issuer.url + "/v1/token", "credential_source": source}
+        return {"GOOGLE_APPLICATION_CREDENTIALS": self.file(name, json.dumps(fields))}
+
+    def test_google_workload_identity_federation(self):
+        issuer, bucket, url = Issuer(), Bucket(), "gs://bucket/prefix"
+        self.env["GOOGLE_BASE_URL"] = bucket.url
+        file = {"file": self.file("token", "a+b\n")}
+        served = {"url": issuer.url + "/subject", "headers": {"Metadata": "True"}}
+        served["format"] = {"type": "json", "subject_token_field_name": "id_token"}
+        self.check(bucket, url, "Bearer federated-a+b", self.external_account(issuer, file))
+        self.check(bucket, url, "Bearer federated-served", self.external_account(issuer, served))
+        account = issuer.url + "/account:generateAccessToken"
+        env = self.external_account(issuer, file, service_account_impersonation_url=account)
+        self.check(bucket, url, "Bearer account-of-federated-a+b", env)
+        for source, expected in (
+            ({"environment_id": "aws1", "url": issuer.url}, "only a file or a URL"),
+            ({"executable": {"command": "/bin/true"}}, "only a file or a URL"),
+            ({"file": "absent"}, "cannot read absent"),
+            ({"url": issuer.url + "/absent"}, "404"),
+        ):
+            self.assertIn(expected, self.backup("list", url, code=1, env=self.external_account(issuer, source)))
+        (self.directory / ".config").mkdir()
+        self.external_account(issuer, file, ".config/gcloud/application_default_credentials.json")
+        self.check(bucket, url, "Bearer federated-a+b", {})
+
+    def test_a_federated_token_is_renewed_before_it_expires(self):
+        issuer, bucket, server = Issuer(), Bucket(), self.server()
+        issuer.lifetime_s = 280
+        self.env |= self.external_account(issuer, {"file": self.file("token", "first")}) | {"GOOGLE_BASE_URL": bucket.url}
+        self.run_backup("gs://bucket/prefix", server)
+        self.file("token", "second")
+        wait_for("the new token", lambda: server("INCR", "n") and bucket.requests[-1][3] == "Bearer federated-second")
 
     def test_azure_identities(self):
         issuer, container = Issuer(), Container()

@@ -6,7 +6,7 @@ import subprocess
 import time
 
 from harness import REDOUBT, Case, free_port, wait_for
-from mocks import Bucket, Redirect
+from mocks import Bucket, Container, Issuer, Redirect
 
 STORE = "s3://bucket/prefix"
 
@@ -97,6 +97,47 @@ class ObjectStores(Case):
             second.terminate()
             self.assertEqual((second.wait(), "prefix/lease" in bucket.objects), (0, False))
 
+    def test_the_lease_is_taken_over_and_renewed_if_quoted_etags_are_rejected(self):
+        bucket, server = self.use(Bucket()), self.server()
+        bucket.intercept = lambda request: '"' in request.headers.get("If-Match", "") and (412, "", {})
+        bucket.objects["prefix/lease"] = b"id crashed\ntime 1\n"
+        self.run_backup(STORE, server)
+        lease = bucket.objects["prefix/lease"]
+        wait_for("a renewal", lambda: bucket.objects["prefix/lease"] != lease)
+
+    def test_a_restore_and_a_snapshot_outlast_more_failures_than_the_library_allows(self):
+        bucket, server = self.use(Bucket()), self.server()
+        server("SET", "k", os.urandom(9_000_000))
+        failures = {"PUT": 12, "GET": 12}
+
+        def intercept(request):
+            is_first_range = request.headers.get("Range", "").startswith("bytes=0-")
+            if (request.query.get("partNumber") == "1" or is_first_range) and failures[request.command]:
+                failures[request.command] -= 1
+                return 503, "", {}
+            return None
+
+        bucket.intercept = intercept
+        self.backup("run", STORE, server.address, "--once")
+        self.assertEqual(self.restored(STORE)("STRLEN", "k"), 9_000_000)
+        self.assertEqual(failures, {"PUT": 0, "GET": 0})
+
+    def test_a_wrong_endpoint_is_reported_after_a_few_attempts(self):
+        self.use(Bucket())
+        output = self.backup("list", STORE, code=1, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{free_port()}"})
+        self.assertIn("after 10 retries", output)
+
+    def test_retention_removes_the_directories_of_a_hierarchical_namespace(self):
+        container, server = Container(), self.server()
+        self.env |= {"AZURE_STORAGE_ACCOUNT_NAME": "account", "AZURE_STORAGE_ENDPOINT": container.url}
+        self.env["AZURE_STORAGE_ACCOUNT_KEY"] = "c2VjcmV0"
+        outputs = []
+        for _ in range(3):
+            outputs.append(self.backup("run", "az://container/prefix", server.address, "--once", "--keep", "0s"))
+            container.directories.add(max(container.directories) + "/nested")
+        self.assertEqual([output.count("Removed the backup") for output in outputs], [0, 1, 1])
+        self.assertEqual(len(container.directories), 3)
+
     def test_a_writer_on_another_host_is_refused_while_the_lease_is_renewed(self):
         self.use(Bucket())
         server = self.server()
@@ -132,6 +173,76 @@ class ObjectStores(Case):
         # The bound detects a backlog that grows; the printed value is the measurement.
         self.assertLess(lags[-1], 6)
         self.assertEqual(self.restored(STORE, *key)("STRLEN", "k"), 100_000)
+
+
+class WriteOnceBuckets(Case):
+    """Buckets that refuse to replace or delete an object."""
+
+    def bucket(self):
+        bucket = self.use(Bucket())
+        bucket.refusal = 409, "<Error><Code>ObjectLockedByBucketPolicy</Code></Error>", {}
+        return bucket
+
+    def test_a_backup_continues_after_a_shutdown_and_a_crash(self):
+        store, issuer, bucket, server = "gs://bucket/prefix", Issuer(), Bucket(), self.server()
+        self.env |= {"GCE_METADATA_HOST": issuer.address, "GCE_METADATA_IP": issuer.address, "GOOGLE_BASE_URL": bucket.url}
+        bucket.refusal = 403, "<Error><Code>RetentionPolicyNotMet</Code></Error>", {}
+        for stop, code in (("terminate", 0), ("kill", -9), ("terminate", 0)):
+            process = self.run_backup(store, server)
+            self.assertIn(f"process {process.pid} on", self.backup("run", store, server.address, code=1))
+            server("INCR", "n")
+            self.backup("sync", store, server.address)
+            getattr(process, stop)()
+            self.assertEqual(process.wait(), code, process.log())
+            self.assertNotIn("Failed", process.log())
+        self.assertEqual(sum(name.endswith(".rdb") for name in bucket.objects), 1)
+        self.assertEqual(self.restored(store)("GET", "n"), "3")
+        # Only the last position shows that the last segment is missing.
+        del bucket.objects[max(name for name in bucket.objects if "/log-" in name)]
+        self.assertIn("is missing", self.backup("verify", store, code=1))
+
+    def test_the_lease_is_released_for_another_host(self):
+        self.bucket()
+        server = self.server()
+        self.backup("run", STORE, server.address, "--once")
+        namespace = "unshare", "--pid", "--fork", "--kill-child", "--mount-proc"
+        isolated = self.spawn(*namespace, REDOUBT, "backup", "run", STORE, server.address, "--once")
+        self.assertEqual(isolated.wait(60), 0, isolated.log())
+        self.assertNotIn("Waiting for the lease", isolated.log())
+
+    def test_an_upload_whose_response_is_lost_is_not_a_failure(self):
+        bucket, server = self.bucket(), self.server()
+
+        def intercept(request):
+            name = request.route.removeprefix("/bucket/")
+            if request.command != "PUT" or name in bucket.objects or not name.endswith((".aof", "/backup")):
+                return None
+            bucket.objects[name] = request.body
+            return 503, "", {}
+
+        bucket.intercept = intercept
+        key = "--key-file", self.file("key", "passphrase")
+        process = self.run_backup(STORE, server, *key)
+        server("SET", "k", "v")
+        self.backup("sync", STORE, server.address, *key)
+        process.terminate()
+        self.assertEqual(process.wait(), 0, process.log())
+        self.assertNotIn("Failed", process.log())
+        self.assertEqual(self.restored(STORE, *key)("GET", "k"), "v")
+
+    def test_what_cannot_be_removed_or_replaced_is_reported(self):
+        bucket, server = self.bucket(), self.server()
+        key = "--key-file", self.file("key", "passphrase")
+        self.backup("run", STORE, server.address, "--once", *key)
+        bucket.objects["prefix/20990101T000000.000Z/snapshot.rdb"] = b"interrupted"
+        output = self.backup("run", STORE, server.address, "--once", "--keep", "0s", *key)
+        self.assertIn("Failed to remove the incomplete backup", output)
+        self.assertIn("set --keep", output)
+        self.assertNotIn("Removed", output)
+        new_key = "--new-key-file", self.file("new", "other")
+        self.assertIn("cannot write key.age", self.backup("rekey", STORE, *new_key, *key, code=1))
+        for _ in range(2):
+            self.backup("verify", STORE, *key)
 
 
 class Directories(Case):

@@ -25,7 +25,7 @@ use std::{fmt, io};
 
 pub(crate) const SNAPSHOT: &str = "snapshot.rdb";
 pub(crate) const DESCRIPTION: &str = "backup";
-pub(crate) const POSITION: &str = "position";
+pub(crate) const POSITION: &str = crate::naming::POSITION;
 /// How often a log with a missing segment is listed: a listing that overlaps a compaction can miss segments.
 const LISTINGS_MAX: usize = 3;
 

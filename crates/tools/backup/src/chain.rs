@@ -14,7 +14,7 @@ use crate::progress::Progress;
 use crate::segment::{CRC, Checksum};
 use crate::source::Source;
 use crate::status;
-use crate::store::{Store, Upload};
+use crate::store::{Retries, Store, Upload};
 use crate::watermark::Watermark;
 use crate::writer::LogWriter;
 use base::{HostPort, Millis, Offset, RunId, clock};
@@ -377,8 +377,8 @@ impl Chain {
         let keys = server.and_then(|server| count_keys(&self.connector, server, replid));
         let position = Position { replid, offset, time, keys };
         let name = naming::name(position.time);
-        let (store, size_hint) =
-            (self.store.within(&name), length.or_else(|| self.estimate_size()));
+        let store = self.store.within(&name).with_retries(Retries::Long);
+        let size_hint = length.or_else(|| self.estimate_size());
         let upload = store.create(archive::SNAPSHOT, size_hint);
         self.incoming = Some(Incoming {
             upload: upload.map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?,
@@ -418,10 +418,11 @@ impl Chain {
         if let Err(error) = self.close_log(true) {
             output::warn(&format!("Failed to close the log of the previous backup: {error}"));
         }
-        let store = self.store.within(&name);
+        let root = self.store.clone().with_retries(Retries::Long);
+        let store = root.within(&name);
         upload.finish().map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?;
         snapshot.crc = checksum.finalize();
-        match Break::detect(&self.store, snapshot.position) {
+        match Break::detect(&root, snapshot.position) {
             Ok(None) => {}
             Ok(Some(found)) => {
                 output::warn(&format!("In {}, {}", self.store.label(), found.summary()));

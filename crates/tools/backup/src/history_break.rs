@@ -14,7 +14,7 @@ use crate::time;
 use base::Millis;
 use std::io;
 
-const BREAK: &str = "break";
+const BREAK: &str = crate::naming::BREAK;
 
 /// The last state before a break.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -111,7 +111,8 @@ fn perform(location: Location<'_>, renames: &Renames, task: &Task) -> Result<Str
         Task::Run(options) => run::run(location, renames, options).map(|()| String::new()),
         Task::Sync { from, login, timeout } => {
             login.print_warning();
-            sync::run(&location.open()?, &ConnectionConfig::new(login)?, from, *timeout)
+            let store = location.open()?.with_retries(store::Retries::Brief);
+            sync::run(&store, &ConnectionConfig::new(login)?, from, *timeout)
         }
         Task::Rekey(key_file) => {
             location.change_key(key_file)?;

@@ -1,4 +1,4 @@
-//! The names of the directories in a store.
+//! The names of the directories in a store, and of the objects whose contents change.
 
 use crate::time;
 use base::random::Random;
@@ -9,6 +9,14 @@ const NAME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 /// The prefix of a shard's directory, which hexadecimal digits follow.
 pub(crate) const SHARD: &str = "shard-";
 const SHARD_DIGITS: usize = 12;
+
+pub(crate) const BREAK: &str = "break";
+pub(crate) const COMMANDS: &str = "commands";
+pub(crate) const OWNER: &str = "owner";
+pub(crate) const POSITION: &str = "position";
+pub(crate) const VERIFIED: &str = "verified";
+/// The objects that get revisions in a write-once bucket. `key.age` does not: the old passphrase would remain valid.
+pub(crate) const REPLACEABLE: [&str; 5] = [BREAK, COMMANDS, OWNER, POSITION, VERIFIED];
 
 /// The name of a backup whose snapshot was taken at `time`.
 pub(crate) fn name(time: Millis) -> String {

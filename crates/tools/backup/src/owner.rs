@@ -15,7 +15,7 @@ const ID_VARIABLE: &str = "REDOUBT_BACKUP_OWNER";
 /// The variable with the comma-separated owners whose backups may be superseded.
 const REPLACES_VARIABLE: &str = "REDOUBT_BACKUP_REPLACES";
 /// The name of the object that contains the ID.
-const OBJECT: &str = "owner";
+const OBJECT: &str = crate::naming::OWNER;
 /// The owner of backups that were made without an ID.
 const UNKNOWN: &str = "unknown";
 

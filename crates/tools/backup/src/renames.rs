@@ -16,7 +16,7 @@ use crate::store::Store;
 use std::collections::BTreeMap;
 use std::io;
 
-const COMMANDS: &str = "commands";
+const COMMANDS: &str = crate::naming::COMMANDS;
 const DIRECTIVE: &[u8] = b"rename-command";
 
 /// The original names of commands in uppercase, by their new names in lowercase.

@@ -14,7 +14,7 @@ use crate::parallel::{Permit, REQUESTS, RETENTIONS, SNAPSHOTS};
 use crate::renames::Renames;
 use crate::source::Source;
 use crate::status::{self, BackupStatus, ShardStatus};
-use crate::store::{Location, Store};
+use crate::store::{Location, Retries, Store, is_locked};
 use crate::verification::Summary;
 use crate::{cluster, report, retention};
 use base::thread::{OnPanic, require, spawn_scoped};
@@ -95,7 +95,7 @@ pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> R
     }
     let (store, lease) = location.open_exclusive()?;
     owner.iter().try_for_each(|owner| owner.claim(&store)).map_err(|error| error.to_string())?;
-    let store = store.with_renames(renames);
+    let store = store.with_renames(renames).with_retries(Retries::Brief);
     let stops = stop_flag()?;
     let status = Arc::new(BackupStatus::default());
     options.listen.iter().try_for_each(|port| status.serve(*port))?;
@@ -192,7 +192,13 @@ fn resume(store: &Store, options: &Run) -> io::Result<Option<Backup>> {
                 break;
             }
             Some(_) => break,
-            None => store.clear(name)?,
+            None => match store.clear(name) {
+                // It is not listed, and retention removes it later.
+                Err(error) if is_locked(&error) => {
+                    warn(&format!("Failed to remove the incomplete backup, continuing: {error}"));
+                }
+                result => result?,
+            },
         }
     }
     Ok(None)
@@ -206,7 +212,9 @@ fn apply_retention(store: &Store, shard: &str, job: Job<'_>, is_stopped: impl Fn
         retention::run(store, since, is_stopped)
     });
     if let Err(error) = result {
-        warn(&format!("Failed to remove old backups: {error}"));
+        let remedy = "; set --keep to more than the retention period of the bucket";
+        let remedy = if is_locked(&error) { remedy } else { "" };
+        warn(&format!("Failed to remove old backups: {error}{remedy}"));
     }
 }
 

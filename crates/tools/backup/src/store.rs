@@ -5,17 +5,22 @@
 
 mod aws;
 mod backend;
+mod clients;
 mod cloud;
+mod credentials;
 mod directory;
 mod encryption;
 mod error_reply;
 mod fallback;
+mod google;
 mod http;
 mod lease;
 mod legacy;
+mod revision;
 mod upload;
 
-pub(crate) use backend::{Backend, Lease, Listing, Upload};
+pub(crate) use backend::{Backend, Lease, Listing, Retries, Upload};
+pub(crate) use revision::is_locked;
 
 use crate::naming;
 use crate::renames::Renames;
@@ -144,6 +149,10 @@ impl Store {
         Store { renames: Arc::new(renames.clone()), ..self }
     }
 
+    pub(crate) fn with_retries(self, retries: Retries) -> Store {
+        Store { backend: self.backend.with_retries(retries).unwrap_or(self.backend), ..self }
+    }
+
     pub(crate) fn renames(&self) -> &Renames {
         &self.renames
     }
@@ -203,7 +212,20 @@ impl Store {
             upload.write_all(bytes)?;
             upload.finish()
         };
-        put().map_err(|error| self.failed("write", name, &error))
+        match put() {
+            // An attempt whose response was lost has stored the object.
+            Err(error) if is_locked(&error) && self.get(name)?.as_deref() == Some(bytes) => Ok(()),
+            result => result.map_err(|error| self.failed("write", name, &error)),
+        }
+    }
+
+    /// Completes the upload of an object whose name determines its contents. A write-once bucket may have it from an
+    /// earlier attempt. The caller adds the name to errors.
+    pub(crate) fn finish_once(&self, name: &str, upload: Box<dyn Upload>) -> io::Result<()> {
+        match upload.finish() {
+            Err(error) if is_locked(&error) && self.read(name).is_ok() => Ok(()),
+            result => result,
+        }
     }
 
     /// Reads a small object. Returns `None` if it does not exist.
@@ -250,6 +272,11 @@ impl Store {
     /// Whether each request costs money.
     pub(crate) fn is_metered(&self) -> bool {
         self.backend.is_metered()
+    }
+
+    /// Whether recent objects cannot be removed.
+    pub(crate) fn is_write_once(&self) -> bool {
+        self.backend.is_write_once()
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{parallel, time};
 use base::{Millis, clock};
 use std::{env, io};
 
-const VERIFIED: &str = "verified";
+const VERIFIED: &str = crate::naming::VERIFIED;
 
 /// The result of a test restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,8 +21,8 @@ use std::thread::JoinHandle;
 const IDLE_POSITION_PERIODS: [Millis; 2] = [Millis(1_000), Millis(10_000)];
 /// The interval between `position` objects while segments are written, whose names already show the progress.
 const BUSY_POSITION_PERIOD: Millis = Millis(60_000);
-/// A compaction starts after this many segments.
-const COMPACTION_SEGMENTS: u64 = 20;
+/// A compaction starts after this many segments: usually, and in a write-once bucket, where its listing grows all day.
+const COMPACTION_SEGMENTS: [u64; 2] = [20, 600];
 /// The interval between two reports of a failure that persists.
 const REPORT_PERIOD: Millis = Millis(60_000);
 /// The size of the writes to the store.
@@ -175,7 +175,8 @@ impl LogWriter {
             (self.stored.offset, self.stored.time) =
                 (segment.to, self.stored.time.max(segment.time));
             self.segments += 1;
-            if self.segments.is_multiple_of(COMPACTION_SEGMENTS)
+            let period = COMPACTION_SEGMENTS[usize::from(self.store.is_write_once())];
+            if self.segments.is_multiple_of(period)
                 && self.compaction.as_ref().is_none_or(JoinHandle::is_finished)
             {
                 self.compact(clock::unix());
@@ -249,5 +250,5 @@ fn write_segment(store: &Store, name: &str, batch: &Batch) -> io::Result<()> {
     for &(time, len) in &batch.chunks {
         writer.chunk(time, rest.split_off(..len).unwrap_or_default())?;
     }
-    writer.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?.finish()
+    store.finish_once(name, writer.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?)
 }

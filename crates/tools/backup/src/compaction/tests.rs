@@ -31,6 +31,19 @@ fn only_windows_that_are_over_are_merged() {
 }
 
 #[test]
+fn a_write_once_bucket_gets_one_merged_copy_and_no_removal() {
+    let (memory, store) = Memory::store();
+    let (fixture, times) = sample(&store);
+    memory.set_write_once();
+    for (now, expected) in [(45_000, 20), (310_000, 21), (u64::MAX, 21)] {
+        run(&fixture.store, Offset(0), Millis(now)).unwrap();
+        assert_eq!(count(&fixture), expected, "at {now}");
+        assert_eq!(fixture.times(&fixture.load()), times, "at {now}");
+    }
+    assert_eq!(fixture.load().segments.len(), 1);
+}
+
+#[test]
 fn an_interruption_at_any_point_loses_nothing_and_the_next_run_cleans_up() {
     for changes in 0.. {
         let (memory, store) = Memory::store();
@@ -99,7 +112,7 @@ fn simulate_day(bytes: u64) -> (usize, usize) {
         // Five times less often than the writer, which can only increase the numbers.
         if step % 100 == 99 {
             highest = highest.max(segments.len());
-            let merged: Vec<_> = groups(&segments, now)
+            let merged: Vec<_> = groups(&segments, &WINDOWS_MS, now)
                 .iter()
                 .map(|group| Segment { from: group[0].from, ..group[group.len() - 1] })
                 .collect();
@@ -127,5 +140,5 @@ fn large_segments_are_merged_only_up_to_the_size_limit() {
         Segment::new(Offset(number * (30 << 20)), Offset((number + 1) * (30 << 20)), Millis(number))
     };
     let cover: Vec<_> = (0..5).map(segment).collect();
-    assert_eq!(groups(&cover, Millis(u64::MAX)), [&cover[..2], &cover[2..4]]);
+    assert_eq!(groups(&cover, &WINDOWS_MS, Millis(u64::MAX)), [&cover[..2], &cover[2..4]]);
 }

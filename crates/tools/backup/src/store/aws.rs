@@ -4,12 +4,12 @@
 //! `~/.aws`, so profiles are resolved by the AWS SDK. The order of precedence is the SDK's: keys in the environment, the
 //! profile, then roles.
 
-use super::cloud::describe;
+use super::credentials::{Cache, Grant, Source};
+use super::error_reply::describe;
 use super::http::Connector;
 use aws_config::Region;
 use aws_config::profile::{ProfileFileCredentialsProvider, ProfileSet};
 use aws_config::provider_config::ProviderConfig;
-use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials;
 use aws_smithy_runtime_api::box_error::BoxError;
 use aws_smithy_runtime_api::client::http::{
@@ -18,20 +18,17 @@ use aws_smithy_runtime_api::client::http::{
 use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
 use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_types::body::SdkBody;
-use base::clock;
+use base::Millis;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
 use object_store::client::{HttpClient, HttpConnector as _};
-use object_store::{ClientConfigKey, ClientOptions, CredentialProvider};
+use object_store::{ClientConfigKey, ClientOptions};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 use std::{env, io};
-use tokio::sync::Mutex;
 
 /// Settings by which a profile provides credentials.
 const CREDENTIAL_SETTINGS: [&str; 5] =
     ["aws_access_key_id", "role_arn", "credential_process", "sso_session", "sso_start_url"];
-/// Temporary credentials are replaced this long before they expire.
-const REFRESH_MARGIN: Duration = Duration::from_mins(5);
 
 /// The value of an environment variable, unless it is empty.
 fn variable(name: &str) -> Option<String> {
@@ -68,8 +65,8 @@ pub(super) async fn builder(allow_http: String) -> io::Result<AmazonS3Builder> {
         .is_some_and(|value| value.eq_ignore_ascii_case("true"));
     if !has_keys && CREDENTIAL_SETTINGS.iter().any(|name| setting(name).is_some()) {
         let client = connector.connect(&ClientOptions::new().with_allow_http(true))?;
-        let provider = ProfileCredentials::new(client, builder.get_config_value(&Key::Region));
-        builder = builder.with_credentials(Arc::new(provider));
+        let profile = Profile::new(client, builder.get_config_value(&Key::Region));
+        builder = builder.with_credentials(Arc::new(Cache::new(profile)));
     } else if !has_keys && !has_role && is_metadata_disabled {
         return Err(io::Error::other(
             "no AWS credentials in the environment or the profile, and AWS_EC2_METADATA_DISABLED is set",
@@ -92,45 +89,49 @@ async fn profiles() -> io::Result<ProfileSet> {
     }
 }
 
-/// The credentials of the selected profile, cached until shortly before they expire.
-#[derive(Debug)]
-struct ProfileCredentials {
-    provider: ProfileFileCredentialsProvider,
-    cached: Mutex<Option<Credentials>>,
+/// The selected profile.
+struct Profile {
+    connector: SharedHttpConnector,
+    region: Region,
 }
 
-impl ProfileCredentials {
-    fn new(client: HttpClient, region: Option<String>) -> ProfileCredentials {
-        let connector = SharedHttpConnector::new(SdkConnector(client));
-        let region = Region::new(region.unwrap_or_else(|| "us-east-1".to_owned()));
-        let config = ProviderConfig::without_region()
-            .with_region(Some(region))
-            .with_http_client(http_client_fn(move |_, _| connector.clone()));
-        let provider = ProfileFileCredentialsProvider::builder().configure(&config).build();
-        ProfileCredentials { provider, cached: Mutex::new(None) }
+impl Profile {
+    fn new(client: HttpClient, region: Option<String>) -> Profile {
+        Profile {
+            connector: SharedHttpConnector::new(SdkConnector(client)),
+            region: Region::new(region.unwrap_or_else(|| "us-east-1".to_owned())),
+        }
     }
 }
 
 #[async_trait::async_trait]
-impl CredentialProvider for ProfileCredentials {
+impl Source for Profile {
+    const NAME: &'static str = "AWS profile";
     type Credential = AwsCredential;
+    type Version = Option<ProfileSet>;
 
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let mut cached = self.cached.lock().await;
-        let soon = UNIX_EPOCH + Duration::from_millis(clock::unix().0) + REFRESH_MARGIN;
-        let is_valid = |known: &Credentials| known.expiry().is_none_or(|expiry| expiry > soon);
-        let credentials = match cached.take().filter(is_valid) {
-            Some(credentials) => credentials,
-            None => self.provider.provide_credentials().await.map_err(|error| {
-                object_store::Error::Generic { store: "AWS profile", source: error.into() }
-            })?,
-        };
-        let credentials = cached.insert(credentials);
-        Ok(Arc::new(AwsCredential {
+    async fn version(&self) -> Option<ProfileSet> {
+        // The fetch reports why the files cannot be read.
+        profiles().await.ok()
+    }
+
+    async fn fetch(&self) -> Result<Grant<AwsCredential>, BoxError> {
+        // A provider and its configuration read the files only once.
+        let connector = self.connector.clone();
+        let config = ProviderConfig::without_region()
+            .with_region(Some(self.region.clone()))
+            .with_http_client(http_client_fn(move |_, _| connector.clone()));
+        let provider = ProfileFileCredentialsProvider::builder().configure(&config).build();
+        let credentials = provider.provide_credentials().await?;
+        let expiry = credentials.expiry().map(|expiry| {
+            Millis(expiry.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() * 1000)
+        });
+        let credential = Arc::new(AwsCredential {
             key_id: credentials.access_key_id().to_owned(),
             secret_key: credentials.secret_access_key().to_owned(),
             token: credentials.session_token().map(str::to_owned),
-        }))
+        });
+        Ok(Grant { credential, expiry })
     }
 }
 

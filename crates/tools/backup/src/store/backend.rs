@@ -1,6 +1,7 @@
 //! The interface that every kind of store implements.
 
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 
 /// The object that identifies the process that writes to the store.
 pub(super) const LEASE: &str = "lease";
@@ -27,6 +28,25 @@ pub(crate) trait Backend: Send + Sync {
 
     /// Whether each request costs money.
     fn is_metered(&self) -> bool;
+
+    /// Returns the same storage with other retries, or `None` if it makes no requests.
+    fn with_retries(&self, _: Retries) -> Option<Arc<dyn Backend>> {
+        None
+    }
+
+    /// Whether the storage has refused to replace an object, and will refuse to remove a recent one.
+    fn is_write_once(&self) -> bool {
+        false
+    }
+}
+
+/// How long a request is repeated after a temporary failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retries {
+    /// For a few seconds, because the caller reports the failure and tries again.
+    Brief,
+    /// For minutes, because a failure discards a whole transfer. This is the default.
+    Long,
 }
 
 /// An object that is being written. Dropping it before [`Upload::finish`] discards it.

@@ -3,28 +3,20 @@
 //! Endpoints and credentials come from the environment, as `object_store` reads it. Requests run on a small Tokio runtime;
 //! callers block. Large objects are transferred in parts, several at a time.
 
-use super::aws;
-use super::backend::{Backend, LEASE, Lease, Listing, Upload};
-use super::error_reply;
-use super::fallback::{self, Fallback};
-use super::http::Connector;
+use super::backend::{Backend, LEASE, Lease, Listing, Retries, Upload};
+use super::clients::{Clients, Service};
+use super::error_reply::failed;
+use super::fallback;
 use super::lease::ObjectLease;
+use super::revision::WriteOnce;
 use super::upload::NewObject;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use object_store::aws::Checksum;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path;
-use object_store::{
-    BackoffConfig, ClientConfigKey, Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
-    RetryConfig,
-};
-use std::env;
-use std::io::{self, Cursor, ErrorKind, Read};
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use std::io::{self, Cursor, Read};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::runtime::{Builder, Runtime};
 
 /// The size of a downloaded range, and the minimum size of an uploaded part.
@@ -35,9 +27,12 @@ pub(super) const CONCURRENCY: usize = 4;
 /// A prefix in a bucket or container.
 #[derive(Clone)]
 pub(super) struct Cloud {
-    pub(super) store: Arc<dyn ObjectStore>,
-    with_checksums: Arc<Fallback>,
-    without_bulk_delete: Arc<Fallback>,
+    brief: Arc<Clients>,
+    long: Arc<Clients>,
+    retries: Retries,
+    /// Until the service has responded, a failure is more likely a wrong endpoint than an outage, and retries are brief.
+    has_responded: Arc<AtomicBool>,
+    pub(super) write_once: Arc<WriteOnce>,
     /// The size of the largest object that has needed unequal parts. If the service has rejected them, the next attempt
     /// avoids them.
     pub(super) underestimated_bytes: Arc<AtomicU64>,
@@ -49,60 +44,20 @@ impl Cloud {
     /// Opens `url`, such as `s3://bucket/prefix`, whose scheme is `scheme`.
     pub(super) fn open(scheme: &str, url: &str) -> io::Result<Cloud> {
         let runtime = runtime()?;
-        // The caller retries a failed upload of the log, and should resume soon after an outage.
-        let backoff =
-            BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
-        let retry = RetryConfig {
-            backoff,
-            retry_timeout: Duration::from_mins(1),
-            ..RetryConfig::default()
-        };
-        // An `http://` endpoint is used as configured, unless a variable forbids that.
-        let allow_http = |variable| env::var(variable).unwrap_or_else(|_| "true".to_owned());
-        let connector = Connector::new(None);
-        let mut s3 = None;
-        let store: Arc<dyn ObjectStore> = match scheme {
-            "s3" | "s3a" => {
-                let builder = runtime.block_on(aws::builder(allow_http("AWS_ALLOW_HTTP")))?;
-                let builder = s3.insert(builder.with_url(url).with_retry(retry));
-                Arc::new(builder.clone().build().map_err(failed)?)
-            }
-            "az" | "azure" | "abfs" | "abfss" => {
-                let key = object_store::azure::AzureConfigKey::Client(ClientConfigKey::AllowHttp);
-                let builder = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry);
-                let builder = builder.with_config(key, allow_http("AZURE_ALLOW_HTTP"));
-                Arc::new(builder.with_http_connector(connector).build().map_err(failed)?)
-            }
-            "gs" => {
-                let key = GoogleConfigKey::Client(ClientConfigKey::AllowHttp);
-                let builder = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry);
-                let builder = builder.with_config(key, allow_http("GOOGLE_ALLOW_HTTP"));
-                Arc::new(builder.with_http_connector(connector).build().map_err(failed)?)
-            }
-            _ => {
-                let text = format!(
-                    "unknown URL scheme \"{scheme}\"; use s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
-                     gs://BUCKET/PREFIX or the path of a directory"
-                );
-                return Err(io::Error::new(ErrorKind::InvalidInput, text));
-            }
-        };
+        let service = runtime.block_on(Service::configure(scheme, url))?;
+        let brief = service.clients(Retries::Brief).map_err(failed)?;
+        let long = service.clients(Retries::Long).map_err(failed)?;
         let prefix = url.splitn(4, '/').nth(3).unwrap_or_default();
-        let mut cloud = Cloud::with_runtime(store, prefix, runtime);
-        if let Some(builder) = s3 {
-            cloud.with_checksums =
-                Arc::new(Fallback::new(builder.clone().with_checksum_algorithm(Checksum::SHA256)));
-            cloud.without_bulk_delete =
-                Arc::new(Fallback::new(builder.with_disable_bulk_delete(true)));
-        }
-        Ok(cloud)
+        Ok(Cloud::with_clients(brief, long, prefix, runtime))
     }
 
-    fn with_runtime(store: Arc<dyn ObjectStore>, prefix: &str, runtime: Runtime) -> Cloud {
+    fn with_clients(brief: Clients, long: Clients, prefix: &str, runtime: Runtime) -> Cloud {
         Cloud {
-            store,
-            with_checksums: Arc::default(),
-            without_bulk_delete: Arc::default(),
+            brief: Arc::new(brief),
+            long: Arc::new(long),
+            retries: Retries::Long,
+            has_responded: Arc::default(),
+            write_once: Arc::default(),
             underestimated_bytes: Arc::default(),
             prefix: Path::from(prefix),
             runtime: Arc::new(runtime),
@@ -111,7 +66,13 @@ impl Cloud {
 
     #[cfg(test)]
     pub(super) fn new(store: Arc<dyn ObjectStore>, prefix: &str) -> Cloud {
-        Cloud::with_runtime(store, prefix, runtime().unwrap())
+        let brief = Clients::new(Arc::clone(&store));
+        Cloud::with_clients(brief, Clients::new(store), prefix, runtime().unwrap())
+    }
+
+    pub(super) fn clients(&self) -> &Clients {
+        let is_long = self.retries == Retries::Long && self.has_responded.load(Ordering::Relaxed);
+        if is_long { &self.long } else { &self.brief }
     }
 
     pub(super) fn path(&self, name: &str) -> Path {
@@ -121,24 +82,41 @@ impl Cloud {
 
     /// Waits for a request.
     pub(super) fn wait<T>(&self, request: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
-        self.runtime.block_on(request).map_err(failed)
+        let result = self.runtime.block_on(request);
+        if matches!(result, Ok(_) | Err(Error::NotFound { .. })) {
+            self.has_responded.store(true, Ordering::Relaxed);
+        }
+        result.map_err(failed)
     }
 
     /// Returns the client for multipart uploads. Writing the lease has shown whether they require checksums.
-    pub(super) fn uploader(&self) -> &dyn ObjectStore {
-        self.with_checksums.client(&*self.store)
+    pub(super) fn uploader(&self) -> Result<&dyn ObjectStore, Error> {
+        let clients = self.clients();
+        clients.with_checksums.client_like(&self.brief.with_checksums, &*clients.usual)
     }
 
     /// Writes an object in one request.
     pub(super) fn put(&self, path: &Path, payload: &PutPayload, mode: &PutMode) -> io::Result<()> {
-        self.with_checksums.run(&*self.store, fallback::requires_checksum, |store| {
-            self.wait(store.put_opts(path, payload.clone(), mode.clone().into())).map(drop)
-        })
+        let clients = self.clients();
+        let put = |mode: &PutMode| {
+            clients.with_checksums.run(&*clients.usual, fallback::requires_checksum, |store| {
+                self.wait(store.put_opts(path, payload.clone(), mode.clone().into())).map(drop)
+            })
+        };
+        match put(mode) {
+            // Some services reject conditional writes. There the next renewal of the lease decides between two simultaneous
+            // starts. After any other failure, such as a timeout, another process may have written meanwhile.
+            Err(error) if *mode != PutMode::Overwrite && fallback::is_unsupported(&error) => {
+                put(&PutMode::Overwrite)
+            }
+            result => result,
+        }
     }
 
     /// Deletes objects, in batches if the service supports that, and ignores those that do not exist.
     pub(super) fn delete(&self, paths: &[Path]) -> io::Result<()> {
-        self.without_bulk_delete.run(&*self.store, fallback::lacks_bulk_delete, |store| {
+        let clients = self.clients();
+        clients.without_bulk_delete.run(&*clients.usual, fallback::lacks_bulk_delete, |store| {
             let paths: Vec<_> = paths.iter().cloned().map(Ok).collect();
             self.wait(async {
                 let mut results = store.delete_stream(stream::iter(paths).boxed());
@@ -154,41 +132,23 @@ impl Cloud {
             })
         })
     }
+
+    /// Deletes a directory that contains only other directories. A directory must be empty to be deleted.
+    fn delete_directory(&self, path: &Path) -> io::Result<()> {
+        let listed = self.wait(self.clients().usual.list_with_delimiter(Some(path)))?;
+        listed.common_prefixes.iter().try_for_each(|inner| self.delete_directory(inner))?;
+        self.delete(std::slice::from_ref(path))
+    }
 }
 
 fn runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread().worker_threads(2).thread_name("store").enable_all().build()
 }
 
-/// Converts an error, with the causes that its own text omits, such as a certificate that is not trusted.
-#[allow(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
-pub(super) fn failed(error: Error) -> io::Error {
-    let kind = match error {
-        Error::NotFound { .. } => ErrorKind::NotFound,
-        Error::AlreadyExists { .. } | Error::Precondition { .. } => ErrorKind::AlreadyExists,
-        Error::NotImplemented { .. } | Error::NotSupported { .. } => ErrorKind::Unsupported,
-        _ => ErrorKind::Other,
-    };
-    io::Error::new(kind, describe(&error))
-}
-
-/// The text of `error` and of its causes, on one line.
-pub(super) fn describe(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        let more = next.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
-        }
-        cause = next.source();
-    }
-    error_reply::summarize(&text).split_whitespace().collect::<Vec<_>>().join(" ")
-}
-
 impl Backend for Cloud {
     fn list(&self, directory: &str) -> io::Result<Listing> {
-        let listed = self.wait(self.store.list_with_delimiter(Some(&self.path(directory))))?;
+        let path = self.path(directory);
+        let listed = self.wait(self.clients().usual.list_with_delimiter(Some(&path)))?;
         let name = |path: &Path| path.filename().map(str::to_owned);
         Ok(Listing {
             directories: listed.common_prefixes.iter().filter_map(name).collect(),
@@ -201,13 +161,13 @@ impl Backend for Cloud {
     }
 
     fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
-        let path = self.path(name);
-        let response = self.wait(self.store.get(&path))?;
+        let path = self.current_path(self.path(name))?;
+        let response = self.wait(self.clients().usual.get(&path))?;
         let size = response.meta.size;
         if size <= PART_BYTES as u64 {
             return Ok(Box::new(Cursor::new(self.wait(response.bytes())?)));
         }
-        let store = Arc::clone(&self.store);
+        let store = Arc::clone(&self.clients().usual);
         // Each range is a task, so that it is downloaded while the caller processes the previous one.
         let download = move |start: u64| {
             let (store, path) = (Arc::clone(&store), path.clone());
@@ -226,12 +186,24 @@ impl Backend for Cloud {
     }
 
     fn clear(&self, directory: &str) -> io::Result<()> {
-        let objects = self.store.list(Some(&self.path(directory)));
-        self.delete(&self.wait(objects.map_ok(|object| object.location).try_collect::<Vec<_>>())?)
+        let path = self.path(directory);
+        let objects = self.clients().usual.list(Some(&path)).map_ok(|object| object.location);
+        self.delete(&self.wait(objects.try_collect::<Vec<_>>())?)?;
+        if self.clients().may_have_directories { self.delete_directory(&path) } else { Ok(()) }
     }
 
     fn lock(&self) -> io::Result<Box<dyn Lease>> {
-        Ok(Box::new(ObjectLease::acquire(self.clone(), self.path(LEASE))?))
+        // The next renewal is the retry, and a shutdown must not wait for the end of an outage.
+        let cloud = Cloud { retries: Retries::Brief, ..self.clone() };
+        Ok(Box::new(ObjectLease::acquire(cloud, self.path(LEASE))?))
+    }
+
+    fn with_retries(&self, retries: Retries) -> Option<Arc<dyn Backend>> {
+        Some(Arc::new(Cloud { retries, ..self.clone() }))
+    }
+
+    fn is_write_once(&self) -> bool {
+        self.write_once.is_known()
     }
 
     fn is_metered(&self) -> bool {

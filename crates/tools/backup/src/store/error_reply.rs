@@ -1,4 +1,8 @@
-//! Summarizes the XML document with which S3, Azure Blob Storage and Google Cloud Storage report a failed request.
+//! Converts the errors of `object_store`, and summarizes the XML document with which S3, Azure Blob Storage and Google Cloud
+//! Storage report a failed request.
+
+use object_store::Error;
+use std::io::{self, ErrorKind};
 
 /// The elements that explain a failure. The others identify the request, or repeat it with its credentials.
 const ELEMENTS: [&str; 8] =
@@ -14,8 +18,34 @@ const ENTITIES: [(&str, &str); 7] = [
     ("&amp;", "&"),
 ];
 
+/// Converts an error, with the causes that its own text omits, such as a certificate that is not trusted.
+#[allow(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+pub(super) fn failed(error: Error) -> io::Error {
+    let kind = match error {
+        Error::NotFound { .. } => ErrorKind::NotFound,
+        Error::AlreadyExists { .. } | Error::Precondition { .. } => ErrorKind::AlreadyExists,
+        Error::NotImplemented { .. } | Error::NotSupported { .. } => ErrorKind::Unsupported,
+        _ => ErrorKind::Other,
+    };
+    io::Error::new(kind, describe(&error))
+}
+
+/// The text of `error` and of its causes, on one line.
+pub(super) fn describe(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(next) = cause {
+        let more = next.to_string();
+        if !text.contains(&more) {
+            text = format!("{text}: {more}");
+        }
+        cause = next.source();
+    }
+    summarize(&text).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 /// Replaces each error document in `text` by its code and message.
-pub(super) fn summarize(mut text: &str) -> String {
+fn summarize(mut text: &str) -> String {
     let mut summary = String::new();
     while let Some((before, rest)) = text.split_once("<Error")
         && let Some((document, after)) = rest.split_once("</Error>")
@@ -41,8 +71,7 @@ fn element(document: &str, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::store::cloud::describe;
-    use std::io;
+    use super::*;
 
     #[test]
     fn an_error_has_the_code_and_message_of_a_reply() {

@@ -3,7 +3,7 @@
 //! No configuration suits all services: Object Lock requires checksums, which are optional in the API, as is `DeleteObjects`.
 //! A rejected request is therefore repeated with another configuration, which stays in use once it has worked.
 
-use super::cloud::failed;
+use super::error_reply::failed;
 use object_store::ObjectStore;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use std::io::{self, ErrorKind};
@@ -34,9 +34,19 @@ impl Fallback {
         Fallback { builder: Some(builder), adopted: OnceLock::new() }
     }
 
-    /// Returns the client that is in use.
-    pub(super) fn client<'a>(&'a self, usual: &'a dyn ObjectStore) -> &'a dyn ObjectStore {
-        self.adopted.get().map_or(usual, |client| client)
+    /// Returns the alternative client if `other` has adopted its own, or else the `usual` one.
+    pub(super) fn client_like<'a>(
+        &'a self,
+        other: &Fallback,
+        usual: &'a dyn ObjectStore,
+    ) -> object_store::Result<&'a dyn ObjectStore> {
+        if let (None, Some(_), Some(builder)) =
+            (self.adopted.get(), other.adopted.get(), &self.builder)
+        {
+            let client = builder.clone().build()?;
+            self.adopted.get_or_init(|| client);
+        }
+        Ok(self.adopted.get().map_or(usual, |client| client))
     }
 
     /// Runs `request`, and repeats it with the alternative client if that `may_help` with its error.

@@ -4,18 +4,21 @@
 //! if it observes no renewal for [`EXPIRY`]. Only the second rule compares clocks. A holder that was paused for longer than
 //! the expiry notices its successor at the next renewal. Until then both write, which does no harm: log segments are ranges
 //! of one stream and may overlap.
+//!
+//! In a write-once bucket, each write creates the next [`revision`] instead, and a release is a revision that has expired.
 
 use super::backend::Lease;
 use super::cloud::Cloud;
-use super::fallback::is_unsupported;
+use super::revision::{self, is_locked};
 use crate::fields::field;
 use crate::output;
 use base::random::system_u64;
 use base::thread::OnPanic;
 use base::{Millis, clock};
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, PutMode, UpdateVersion};
+use object_store::{ObjectStoreExt, PutMode, PutPayload, UpdateVersion};
 use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -49,12 +52,16 @@ struct Holder {
     cloud: Cloud,
     path: Path,
     id: String,
+    /// The service has accepted an `ETag` only without its quotes.
+    strips_quotes: AtomicBool,
 }
 
 /// The lease object as it was read.
 struct Record {
     text: String,
     version: UpdateVersion,
+    /// The number of its revision, in a write-once bucket.
+    revision: Option<u64>,
 }
 
 impl ObjectLease {
@@ -68,8 +75,8 @@ impl ObjectLease {
         path: Path,
         period: Duration,
     ) -> io::Result<ObjectLease> {
-        let holder = Holder { cloud, path, id: format!("{:016x}", system_u64()) };
-        holder.take_over(holder.wait_for_expiry(period)?)?;
+        let holder = Holder::new(cloud, path);
+        holder.take_over(holder.wait_for_expiry(period)?.as_ref())?;
         let (successor, (release, released)) = (Arc::new(OnceLock::new()), mpsc::channel());
         let found = Arc::clone(&successor);
         let thread = base::thread::spawn("lease", OnPanic::ExitProcess, move || {
@@ -80,10 +87,8 @@ impl ObjectLease {
                     Ok(Some(record)) if !holder.owns(&record) => {
                         return drop(found.set(record.holder()));
                     }
-                    Ok(_) if is_released => {
-                        drop(holder.cloud.delete(std::slice::from_ref(&holder.path)));
-                    }
-                    Ok(record) => drop(holder.write(record)),
+                    Ok(record) if is_released => drop(record.map(|record| holder.release(&record))),
+                    Ok(record) => drop(holder.write(record.as_ref(), clock::unix())),
                     Err(_) => {}
                 }
                 if is_released {
@@ -112,6 +117,11 @@ impl Drop for ObjectLease {
 }
 
 impl Holder {
+    fn new(cloud: Cloud, path: Path) -> Holder {
+        let id = format!("{:016x}", system_u64());
+        Holder { cloud, path, id, strips_quotes: AtomicBool::new(false) }
+    }
+
     /// Waits until the lease is free, and returns the expired record if there is one.
     fn wait_for_expiry(&self, period: Duration) -> io::Result<Option<Record>> {
         let Some(first) = self.read()? else { return Ok(None) };
@@ -133,15 +143,15 @@ impl Holder {
     }
 
     /// Replaces the `expired` record, or creates the first one.
-    fn take_over(&self, expired: Option<Record>) -> io::Result<()> {
-        let replaced = expired.as_ref().map(|record| record.text.clone());
-        let Err(error) = self.write(expired) else { return Ok(()) };
+    fn take_over(&self, expired: Option<&Record>) -> io::Result<()> {
+        let replaced = expired.map(|record| &record.text);
+        let Err(error) = self.write(expired, clock::unix()) else { return Ok(()) };
         match self.read()? {
             // A retry of the write has met its own first attempt.
             Some(record) if self.owns(&record) => Ok(()),
-            Some(record) if Some(&record.text) == replaced.as_ref() => Err(error),
+            Some(record) if Some(&record.text) == replaced => Err(error),
             // The last renewal of a process can reach the store after that process was killed.
-            Some(record) if record.is_running() == Some(false) => self.take_over(Some(record)),
+            Some(record) if record.is_running() == Some(false) => self.take_over(Some(&record)),
             Some(record) if error.kind() == ErrorKind::AlreadyExists => Err(busy(&record.holder())),
             _ => Err(error),
         }
@@ -152,43 +162,73 @@ impl Holder {
     }
 
     fn read(&self) -> io::Result<Option<Record>> {
+        let revision = self.cloud.newest_revision(&self.path)?;
+        let path = revision::path_of(&self.path, revision.unwrap_or(0));
         let read = self.cloud.wait(async {
-            let response = self.cloud.store.get(&self.path).await?;
-            let (e_tag, version) = (response.meta.e_tag.clone(), response.meta.version.clone());
+            let response = self.cloud.clients().usual.get(&path).await?;
+            let e_tag = response.meta.e_tag.clone();
+            let version = UpdateVersion { e_tag, version: response.meta.version.clone() };
             let text = String::from_utf8_lossy(&response.bytes().await?).into_owned();
-            Ok(Some(Record { text, version: UpdateVersion { e_tag, version } }))
+            Ok(Some(Record { text, version, revision }))
         });
         read.or_else(
             |error| if error.kind() == ErrorKind::NotFound { Ok(None) } else { Err(error) },
         )
     }
 
-    /// Replaces `previous`, unless another process has written since it was read.
-    fn write(&self, previous: Option<Record>) -> io::Result<()> {
+    fn release(&self, own: &Record) -> io::Result<()> {
+        if own.revision.is_none() {
+            match self.cloud.delete(std::slice::from_ref(&self.path)) {
+                Err(error) if is_locked(&error) => {}
+                result => return result,
+            }
+        }
+        self.write(Some(own), Millis(0))
+    }
+
+    /// Replaces `previous` with a renewal at the Unix time `now`, unless another process has written since it was read.
+    fn write(&self, previous: Option<&Record>, now: Millis) -> io::Result<()> {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let (id, pid, now) = (&self.id, process::id(), clock::unix().0);
+        let id = &self.id;
+        let pid = process::id();
         let namespace = pid_namespace().unwrap_or_default();
         let started = start_time(&pid.to_string()).unwrap_or_default();
         let text = format!(
-            "id {id}\nhost {host}\npid {pid}\nnamespace {namespace}\nstarted {started}\ntime {now}\n"
+            "id {id}\nhost {host}\npid {pid}\nnamespace {namespace}\nstarted {started}\ntime {}\n",
+            now.0
         );
         let payload = text.into();
-        let mode = match previous {
-            None => PutMode::Create,
-            // The service provides nothing that a condition could refer to.
-            Some(Record { version: UpdateVersion { e_tag: None, version: None }, .. }) => {
-                PutMode::Overwrite
+        let Some(previous) = previous else { return self.cloud.create_once(&self.path, &payload) };
+        if previous.revision.is_none() {
+            match self.update(previous, &payload) {
+                Err(error) if is_locked(&error) => self.cloud.create_marker()?,
+                result => return result,
             }
-            Some(record) => PutMode::Update(record.version),
-        };
-        match self.cloud.put(&self.path, &payload, &mode) {
-            // Some services reject conditional writes. There the next renewal decides between two simultaneous starts.
-            // After any other failure, such as a timeout, another process may have taken the lease meanwhile.
-            Err(error) if is_unsupported(&error) => {
-                self.cloud.put(&self.path, &payload, &PutMode::Overwrite)
-            }
-            result => result,
         }
+        let next = previous.revision.unwrap_or(0) + 1;
+        self.cloud.create_once(&revision::path_of(&self.path, next), &payload)
+    }
+
+    /// Overwrites the lease if it is still `previous`.
+    fn update(&self, previous: &Record, payload: &PutPayload) -> io::Result<()> {
+        let version = &previous.version;
+        if version.e_tag.is_none() && version.version.is_none() {
+            // The service provides nothing that a condition could refer to.
+            return self.cloud.put(&self.path, payload, &PutMode::Overwrite);
+        }
+        let put = |version| self.cloud.put(&self.path, payload, &PutMode::Update(version));
+        let e_tag = version.e_tag.as_ref().map(|e_tag| e_tag.trim_matches('"').to_owned());
+        let unquoted = UpdateVersion { e_tag, ..version.clone() };
+        if self.strips_quotes.load(Ordering::Relaxed) {
+            return put(unquoted);
+        }
+        let Err(error) = put(version.clone()) else { return Ok(()) };
+        // Some versions of Ceph compare the header with the unquoted ETag, so the condition fails for an unchanged object.
+        let is_mismatch = error.kind() == ErrorKind::AlreadyExists && !is_locked(&error);
+        if !is_mismatch || self.read()?.is_none_or(|record| record.text != previous.text) {
+            return Err(error);
+        }
+        put(unquoted).inspect(|()| self.strips_quotes.store(true, Ordering::Relaxed))
     }
 }
 
@@ -235,13 +275,13 @@ mod tests {
     /// Takes over from a record that the process with the start time `started` has replaced meanwhile.
     fn take_over_after_write_of(started: &str) -> io::Result<Holder> {
         let cloud = Cloud::new(Arc::new(InMemory::new()), "");
-        let holder = Holder { path: cloud.path("lease"), cloud, id: "own".to_owned() };
+        let holder = Holder::new(cloud.clone(), cloud.path("lease"));
         let put = |text: String| holder.cloud.put(&holder.path, &text.into(), &PutMode::Overwrite);
         put("id other\n".to_owned())?;
         let expired = holder.read()?;
         let (pid, namespace) = (process::id(), pid_namespace().unwrap());
         put(format!("id other\npid {pid}\nnamespace {namespace}\nstarted {started}\n"))?;
-        holder.take_over(expired).map(|()| holder)
+        holder.take_over(expired.as_ref()).map(|()| holder)
     }
 
     #[test]

@@ -11,6 +11,7 @@ struct State {
     objects: BTreeMap<String, Vec<u8>>,
     /// The number of changes that succeed before all others fail.
     changes_left: Option<usize>,
+    is_write_once: bool,
 }
 
 #[derive(Clone)]
@@ -25,6 +26,11 @@ impl Memory {
     /// Makes every write and removal fail after `count` more, or none.
     pub(crate) fn fail_after(&self, count: Option<usize>) {
         self.0.lock().changes_left = count;
+    }
+
+    /// Makes the store report that it is write-once. It still accepts every change.
+    pub(crate) fn set_write_once(&self) {
+        self.0.lock().is_write_once = true;
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Vec<u8>>)) -> io::Result<()> {
@@ -73,6 +79,10 @@ impl Backend for Memory {
 
     fn is_metered(&self) -> bool {
         false
+    }
+
+    fn is_write_once(&self) -> bool {
+        self.0.lock().is_write_once
     }
 }
 

@@ -6,10 +6,11 @@
 use super::backend::Upload;
 use super::cloud::{CONCURRENCY, Cloud, PART_BYTES};
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStoreExt, PutMode, PutPayloadMut};
+use object_store::{Error, MultipartUpload, ObjectStoreExt, PutPayloadMut};
 use std::io::{self, Write};
 use std::mem;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The size that is expected without an estimate.
@@ -22,6 +23,8 @@ const GROWTH_DIVISOR: u64 = 1_000;
 const PART_BYTES_MAX: u64 = 4_000 << 20;
 /// Parts in flight are limited to this much memory, or to one part if that is larger.
 const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
+/// How long aborting an upload may delay the report of its failure.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The sequence of an object's part sizes.
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +85,7 @@ impl NewObject {
         cloud.wait(async {
             let multipart = match multipart {
                 Some(multipart) => multipart,
-                None => multipart.insert(cloud.uploader().put_multipart(path).await?),
+                None => multipart.insert(cloud.uploader()?.put_multipart(path).await?),
             };
             in_flight.spawn(multipart.put_part(mem::take(buffer).freeze()));
             Ok(())
@@ -128,7 +131,7 @@ impl Upload for NewObject {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
         if self.multipart.is_none() {
             let payload = mem::take(&mut self.buffer).freeze();
-            return self.cloud.put(&self.path, &payload, &PutMode::Overwrite);
+            return self.cloud.replace(&self.path, &payload);
         }
         self.send_part()?;
         self.wait_for_parts(0)?;
@@ -146,7 +149,7 @@ impl Drop for NewObject {
             // Parts that remain are not an object; the bucket's lifecycle rules remove them.
             let _ = self.cloud.wait(async {
                 self.in_flight.shutdown().await;
-                multipart.abort().await
+                tokio::time::timeout(ABORT_TIMEOUT, multipart.abort()).await.unwrap_or(Ok(()))
             });
         }
     }
