@@ -11,16 +11,19 @@ pub mod memory;
 pub use block::{BLOCK_BYTES, BlockFile, SeekingFile};
 
 use crate::Millis;
-use rustix::fs::{Advice, fadvise, statfs};
+use rustix::fs::{Advice, AtFlags, CWD, StatxFlags, fadvise, fstatfs, statfs, statx};
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::Duration;
 
 /// The file system types that statfs(2) reports for tmpfs and ramfs.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+/// The same for ext4, XFS, Btrfs, F2FS, ZFS, bcachefs and overlayfs, on which only a sync reports failed writeback.
+const LOCAL: [u32; 7] =
+    [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0xca45_1a4e, 0x794c_7630];
 
 /// A file that is open for appending.
 pub trait DiskFile: Write + Debug + Send {
@@ -45,6 +48,10 @@ pub trait DiskFile: Write + Debug + Send {
         None
     }
 
+    /// Returns whether the error of a write can report the loss of earlier, unsynced writes, after which a sync succeeds.
+    /// NFS does that on a full volume (`nfs_file_write` in Linux).
+    fn reports_errors_late(&self) -> bool;
+
     /// Truncates the file to `length` bytes. The next write starts at that offset.
     ///
     /// # Errors
@@ -64,9 +71,38 @@ pub struct FileMetadata {
     pub bytes: u64,
     /// Unix time of the last write.
     pub written: Millis,
-    /// Identifies the file regardless of its name; a copy has a different ID. Combines the inode number with the
-    /// creation time, because inode numbers are reused.
-    pub id: u128,
+    /// Unix time of the last write, rename or change of owner. It is never earlier than the file's arrival.
+    pub changed: Millis,
+    /// Unix time of the creation, if the file system records it.
+    pub created: Option<Millis>,
+    /// The identity of the file.
+    pub id: FileId,
+}
+
+/// Identifies a file regardless of its name. The upper half is the inode number. Because those are reused, the lower half is
+/// the creation time in nanoseconds, or 0 if that is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileId(pub u128);
+
+impl FileId {
+    fn new(inode: u64, created: Option<Duration>) -> FileId {
+        let created_ns = created.and_then(|time| u64::try_from(time.as_nanos()).ok());
+        FileId(u128::from(inode) << 64 | u128::from(created_ns.unwrap_or(0)))
+    }
+
+    /// Returns whether no later file can have this ID.
+    pub fn is_unique(self) -> bool {
+        self.0 << 64 != 0
+    }
+
+    /// Returns whether both IDs can be those of one file. A kernel or an earlier release may not have reported its creation time.
+    pub fn matches(self, other: FileId) -> bool {
+        if self.is_unique() && other.is_unique() {
+            self == other
+        } else {
+            self.0 >> 64 == other.0 >> 64
+        }
+    }
 }
 
 /// The file system operations that persistence requires.
@@ -181,8 +217,13 @@ impl DiskFile for File {
         Some(Box::new(self.try_clone().ok()?))
     }
 
+    fn reports_errors_late(&self) -> bool {
+        // An unknown file system may be remote.
+        let kind = fstatfs(self).ok().and_then(|system| u32::try_from(system.f_type).ok());
+        !kind.is_some_and(|kind| LOCAL.contains(&kind) || IN_MEMORY.contains(&kind))
+    }
+
     fn truncate(&mut self, length: u64) -> io::Result<()> {
-        use std::io::Seek;
         self.set_len(length)?;
         self.seek(io::SeekFrom::Start(length)).map(drop)
     }
@@ -198,7 +239,10 @@ impl Disk for SystemDisk {
     }
 
     fn append(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(OpenOptions::new().append(true).open(path)?))
+        // With `O_APPEND`, NFS would continue at the start of lost data, and leave no zeros that reveal the gap.
+        let mut file = OpenOptions::new().write(true).open(path)?;
+        file.seek(io::SeekFrom::End(0))?;
+        Ok(Box::new(file))
     }
 
     fn read(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
@@ -222,14 +266,13 @@ impl Disk for SystemDisk {
 
     fn metadata(&self, path: &Path) -> io::Result<FileMetadata> {
         let metadata = fs::metadata(path)?;
-        let since_1970 =
-            |time: io::Result<SystemTime>| time.ok()?.duration_since(SystemTime::UNIX_EPOCH).ok();
-        let written = since_1970(metadata.modified()).unwrap_or_default().as_millis();
-        let created = since_1970(metadata.created()).unwrap_or_default().as_nanos();
+        let created = creation_time(path);
         Ok(FileMetadata {
             bytes: metadata.len(),
-            written: Millis(u64::try_from(written).unwrap_or(0)),
-            id: u128::from(metadata.ino()) << 64 | created,
+            written: unix_time(metadata.mtime(), metadata.mtime_nsec()).map_or(Millis(0), millis),
+            changed: unix_time(metadata.ctime(), metadata.ctime_nsec()).map_or(Millis(0), millis),
+            created: created.map(millis),
+            id: FileId::new(metadata.ino(), created),
         })
     }
 
@@ -268,6 +311,24 @@ impl Disk for SystemDisk {
     }
 }
 
+/// Returns the creation time of a file, if the kernel and the file system report it. The standard library does so only with
+/// glibc, and the packaged binary uses musl.
+fn creation_time(path: &Path) -> Option<Duration> {
+    let status = statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME).ok()?;
+    let time = unix_time(status.stx_btime.tv_sec, status.stx_btime.tv_nsec.into())?;
+    (status.stx_mask & StatxFlags::BTIME.bits() != 0 && !time.is_zero()).then_some(time)
+}
+
+/// Returns `None` for a time before 1970.
+fn unix_time(seconds: i64, nanoseconds: i64) -> Option<Duration> {
+    Duration::from_secs(seconds.try_into().ok()?)
+        .checked_add(Duration::from_nanos(nanoseconds.try_into().ok()?))
+}
+
+fn millis(time: Duration) -> Millis {
+    Millis(u64::try_from(time.as_millis()).unwrap_or(0))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -276,5 +337,48 @@ mod tests {
     fn memory_file_system_reports_no_free_space() {
         assert_eq!(SystemDisk.free_bytes(Path::new("/dev/shm")).unwrap(), 0);
         assert!(SystemDisk.free_bytes(Path::new("/no/such/directory")).is_err());
+    }
+
+    #[test]
+    #[cfg(target_env = "gnu")]
+    fn file_ids_equal_those_that_earlier_releases_got_from_glibc() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let expected = file.as_file().metadata().unwrap();
+        let created =
+            expected.created().ok().map(|time| time.duration_since(std::time::UNIX_EPOCH).unwrap());
+        let found = SystemDisk.metadata(file.path()).unwrap();
+        assert_eq!(found.created, created.map(millis));
+        assert_eq!(
+            found.id.0,
+            u128::from(expected.ino()) << 64 | created.unwrap_or_default().as_nanos()
+        );
+        assert_eq!(SystemDisk.metadata(Path::new("/proc/self/stat")).unwrap().created, None);
+    }
+
+    #[test]
+    fn only_known_creation_times_distinguish_files_with_one_inode_number() {
+        let id =
+            |inode, created_s: Option<u64>| FileId::new(inode, created_s.map(Duration::from_secs));
+        assert!(id(1, Some(5)).matches(id(1, Some(5))));
+        assert!(!id(1, Some(5)).matches(id(1, Some(6))));
+        assert!(id(1, None).matches(id(1, Some(6))) && id(1, Some(6)).matches(id(1, None)));
+        assert!(!id(1, None).matches(id(2, None)));
+    }
+
+    #[test]
+    fn only_known_local_file_systems_report_errors_at_once() {
+        assert!(!tempfile::tempfile_in("/dev/shm").unwrap().reports_errors_late());
+        assert!(File::open("/proc/self/stat").unwrap().reports_errors_late());
+    }
+
+    #[test]
+    fn a_write_after_lost_data_leaves_a_visible_gap() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), b"ab").unwrap();
+        let mut appended = SystemDisk.append(file.path()).unwrap();
+        appended.write_all(b"cd").unwrap();
+        file.as_file().set_len(3).unwrap();
+        appended.write_all(b"e").unwrap();
+        assert_eq!(fs::read(file.path()).unwrap(), b"abc\0e");
     }
 }

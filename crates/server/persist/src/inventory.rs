@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Files are identified by their file system ID ([`disk::FileMetadata::id`]). In a copy of the directory, where the
-//! inventory's own ID does not match, they are identified by their contents.
+//! inventory's own ID does not match, they are identified by their contents. Without creation times, the copy of the
+//! inventory can get the ID of the original, so its timestamps must be those of an untouched file too.
 //!
 //! Before a snapshot is renamed into place, it is listed together with the one it replaces, so the inventory is correct
 //! whenever the process exits. Afterwards the old snapshot stays listed by its contents only, because a copy of the
@@ -18,7 +19,7 @@
 
 use crate::append_only;
 use base::Millis;
-use base::disk::{self, Disk};
+use base::disk::{self, Disk, FileId};
 use conf::Settings;
 use crc::{CRC_32_ISCSI, Crc};
 use std::fmt::Write as _;
@@ -34,7 +35,21 @@ const INVENTORY_BYTES_MAX: u64 = 4096;
 static CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
 
 /// The ID and modification time of a file. If both are unchanged, the file is unchanged.
-type State = (u128, Millis);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct State {
+    id: FileId,
+    written: Millis,
+}
+
+impl State {
+    fn of(status: disk::FileMetadata) -> State {
+        State { id: status.id, written: status.written }
+    }
+
+    fn matches(self, other: State) -> bool {
+        self.id.matches(other.id) && self.written == other.written
+    }
+}
 
 /// The fingerprint of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,19 +70,15 @@ impl Fingerprint {
         file.take(HEAD_BYTES).read_to_end(&mut head)?;
         let status = disk.metadata(path)?;
         let bytes = (status.bytes, CRC.checksum(&head));
-        Ok(Some(Fingerprint { state: state(status), bytes }))
+        Ok(Some(Fingerprint { state: State::of(status), bytes }))
     }
-}
-
-fn state(status: disk::FileMetadata) -> State {
-    (status.id, status.written)
 }
 
 /// The contents of an inventory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Inventory {
     /// The ID of the file that the inventory was written to.
-    id: u128,
+    id: FileId,
     manifest: Option<State>,
     snapshots: Vec<Fingerprint>,
 }
@@ -83,12 +94,12 @@ impl Inventory {
     /// Returns the snapshot that preceded the one identified by `bytes`, with a state that matches no file.
     fn replaced_by(self, bytes: Option<(u64, u32)>) -> Option<Fingerprint> {
         let replaced = self.snapshots.into_iter().find(|noted| Some(noted.bytes) != bytes)?;
-        Some(Fingerprint { state: (0, Millis(0)), ..replaced })
+        Some(Fingerprint { state: State::default(), ..replaced })
     }
 
     fn parse(text: &str) -> Option<Inventory> {
         let mut lines = text.strip_suffix("end\n")?.lines();
-        let id = |token: &str| u128::from_str_radix(token, 16).ok();
+        let id = |token: &str| u128::from_str_radix(token, 16).ok().map(FileId);
         let mut note = Inventory {
             id: id(lines.next()?.strip_prefix("note ")?)?,
             manifest: None,
@@ -96,7 +107,8 @@ impl Inventory {
         };
         for line in lines {
             let tokens: Vec<&str> = line.split(' ').collect();
-            let state = (id(tokens.get(1)?)?, Millis(tokens.get(2)?.parse().ok()?));
+            let state =
+                State { id: id(tokens.get(1)?)?, written: Millis(tokens.get(2)?.parse().ok()?) };
             match tokens[..] {
                 ["manifest", _, _] => note.manifest = Some(state),
                 ["snapshot", _, _, length, checksum] => {
@@ -110,12 +122,14 @@ impl Inventory {
     }
 
     fn text(&self) -> String {
-        let mut text = format!("note {:x}\n", self.id);
+        let mut text = format!("note {:x}\n", self.id.0);
         // Writing to a string cannot fail.
-        if let Some((id, written)) = self.manifest {
+        if let Some(State { id: FileId(id), written }) = self.manifest {
             let _ = writeln!(text, "manifest {id:x} {}", written.0);
         }
-        for Fingerprint { state: (id, written), bytes: (length, checksum) } in &self.snapshots {
+        for Fingerprint { state: State { id: FileId(id), written }, bytes: (length, checksum) } in
+            &self.snapshots
+        {
             let _ = writeln!(text, "snapshot {id:x} {} {length} {checksum:08x}", written.0);
         }
         text + "end\n"
@@ -144,7 +158,7 @@ pub fn note(settings: &Settings, disk: &Arc<dyn Disk>, next: Option<&Path>) -> i
         None => Inventory::read(&**disk, &path)
             .and_then(|before| before.replaced_by(present.map(|present| present.bytes))),
     };
-    let manifest = append_only::directory(settings, disk).manifest_metadata().map(state);
+    let manifest = append_only::directory(settings, disk).manifest_metadata().map(State::of);
     // The old file may belong to another user and be unwritable. It does not exist on the first run.
     let _ = disk.remove(&path);
     let mut file = disk.create_unencrypted(&path)?;
@@ -176,12 +190,17 @@ pub fn origin(settings: &Settings, disk: &Arc<dyn Disk>) -> io::Result<Origin> {
     let Some(fingerprint) = Fingerprint::of(&**disk, &snapshot(settings))? else {
         return Ok(Origin::Unknown);
     };
-    let is_copy = disk.metadata(&path)?.id != note.id;
+    let status = disk.metadata(&path)?;
+    let is_copy = !status.id.matches(note.id);
+    let is_unique = status.id.is_unique() && note.id.is_unique();
+    let may_be_copy = is_copy || !is_unique && status.changed != status.written;
     let is_same = |known: &Fingerprint| {
-        if is_copy { known.bytes == fingerprint.bytes } else { known.state == fingerprint.state }
+        may_be_copy && known.bytes == fingerprint.bytes
+            || !is_copy && known.state.matches(fingerprint.state)
     };
-    let manifest = append_only::directory(settings, disk).manifest_metadata().map(state);
-    let has_same_aof = is_copy || manifest.is_none() || manifest == note.manifest;
+    let manifest = append_only::directory(settings, disk).manifest_metadata().map(State::of);
+    let has_same_aof = is_copy
+        || manifest.is_none_or(|found| note.manifest.is_some_and(|known| known.matches(found)));
     Ok(if note.snapshots.iter().any(is_same) {
         Origin::Server
     } else if has_same_aof {
@@ -233,13 +252,39 @@ mod tests {
         check(Origin::External, "other bytes in a copy of the directory");
     }
 
+    /// The packaged binary of 0.4.0 recorded no creation times either.
+    #[test]
+    fn an_inventory_without_creation_times_distinguishes_a_restore_from_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(disk::SystemDisk);
+        let settings = Settings::default();
+        settings.dir.set(dir.path().as_os_str().as_encoded_bytes().into());
+        std::fs::write(snapshot(&settings), b"REDIS0010").unwrap();
+        note(&settings, &disk, None).unwrap();
+        let path = path(&settings);
+        let mut old = Inventory::read(&*disk, &path).unwrap();
+        old.id.0 &= u128::MAX << 64;
+        old.snapshots[0].state.id.0 &= u128::MAX << 64;
+        std::fs::write(&path, old.text()).unwrap();
+        assert_eq!(origin(&settings, &disk).unwrap(), Origin::Server);
+        let copy = dir.path().join("copy");
+        std::fs::copy(snapshot(&settings), &copy).unwrap();
+        std::fs::rename(copy, snapshot(&settings)).unwrap();
+        assert_eq!(origin(&settings, &disk).unwrap(), Origin::External);
+        // This is what `cp -a` leaves if the copy of the inventory reuses its inode.
+        let file = std::fs::File::options().write(true).open(&path).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert_eq!(origin(&settings, &disk).unwrap(), Origin::Server);
+    }
+
     #[test]
     fn truncated_or_invalid_inventory_is_ignored() {
         let complete = "note 2a3b\nmanifest 2a3c 1797638399987\nsnapshot 2a3d 1797638399988 4711 9f3a01c2\nend\n";
+        let state = |id, written| State { id: FileId(id), written: Millis(written) };
         let fingerprint =
-            Fingerprint { state: (0x2a3d, Millis(1_797_638_399_988)), bytes: (4711, 0x9f3a_01c2) };
-        let manifest = Some((0x2a3c, Millis(1_797_638_399_987)));
-        let note = Inventory { id: 0x2a3b, manifest, snapshots: vec![fingerprint] };
+            Fingerprint { state: state(0x2a3d, 1_797_638_399_988), bytes: (4711, 0x9f3a_01c2) };
+        let manifest = Some(state(0x2a3c, 1_797_638_399_987));
+        let note = Inventory { id: FileId(0x2a3b), manifest, snapshots: vec![fingerprint] };
         assert_eq!(note.text(), complete);
         assert_eq!(Inventory::parse(complete), Some(note));
         for length in 0..complete.len() {

@@ -1,8 +1,8 @@
 //! Appends to one incremental file, and tracks how many bytes are written and how many are durable.
 //!
 //! Each append is atomic: a partial write to a full disk is truncated away. A failed sync marks the file as *suspect*,
-//! because the kernel may have dropped the dirty pages and reports the error only once. A suspect file is never written
-//! again.
+//! because the kernel may have dropped the dirty pages and reports the error only once. So does a failed write after
+//! unsynced ones on a network volume, whose error may be theirs. A suspect file is never written again.
 
 use crate::annotation::{Digest, PAGE_BYTES};
 use base::disk::{Disk, DiskFile};
@@ -113,13 +113,10 @@ impl Appender {
     /// # Errors
     /// Returns [`AppendError`] if the write fails or the file is suspect.
     pub fn write(&mut self, piece: &[u8]) -> Result<(), AppendError> {
-        if self.is_suspect {
-            return Err(AppendError::Suspect(io::Error::other(
-                "the file is unusable after an earlier I/O error",
-            )));
-        }
+        self.check_usable().map_err(AppendError::Suspect)?;
         if let Err(error) = self.file.write_all(piece) {
-            self.is_suspect = self.file.truncate(self.length).is_err();
+            let may_have_gap = self.synced < self.length && self.file.reports_errors_late();
+            self.is_suspect = may_have_gap || self.file.truncate(self.length).is_err();
             return Err(if self.is_suspect {
                 AppendError::Suspect(error)
             } else {
@@ -182,8 +179,10 @@ impl Appender {
     /// Records the result of [`ConcurrentSync::run`].
     ///
     /// # Errors
-    /// Returns the error in `result`, after which the file is suspect.
+    /// Returns the error in `result`, after which the file is suspect, or an error if it has become suspect meanwhile.
     pub fn finish_sync(&mut self, result: io::Result<u64>) -> io::Result<()> {
+        // A concurrent write may have received the error instead of the sync.
+        self.check_usable()?;
         self.synced = self.synced.max(result.inspect_err(|_| self.is_suspect = true)?);
         Ok(())
     }
@@ -193,12 +192,17 @@ impl Appender {
     /// # Errors
     /// Returns any I/O error, after which the file is suspect.
     pub fn sync(&mut self) -> io::Result<()> {
-        if self.is_suspect {
-            return Err(io::Error::other("the file is unusable after an earlier I/O error"));
-        }
+        self.check_usable()?;
         if self.synced < self.length {
             self.file.sync().inspect_err(|_| self.is_suspect = true)?;
             self.synced = self.length;
+        }
+        Ok(())
+    }
+
+    fn check_usable(&self) -> io::Result<()> {
+        if self.is_suspect {
+            return Err(io::Error::other("the file is unusable after an earlier I/O error"));
         }
         Ok(())
     }
@@ -265,6 +269,30 @@ mod tests {
         appender.sync().unwrap_err();
         let error = appender.write(&request(2)).unwrap_err();
         assert!(matches!(error, AppendError::Suspect(_)));
+    }
+
+    #[test]
+    fn nothing_is_appended_or_synced_after_the_loss_of_earlier_writes() {
+        let disk = MemoryDisk::default();
+        let mut appender = Appender::create(&disk, Path::new(PATH)).unwrap();
+        appender.write(&request(1)).unwrap();
+        appender.seal(place(1)).unwrap();
+        appender.sync().unwrap();
+        // Durable data is not affected.
+        disk.set_fault(Some(Fault::LostWrites));
+        assert!(matches!(appender.write(&request(2)), Err(AppendError::Refused(_))));
+        appender.write(&request(2)).unwrap();
+        appender.seal(place(2)).unwrap();
+        let sync = appender.start_sync().unwrap();
+        disk.set_fault(Some(Fault::LostWrites));
+        for _ in 0..2 {
+            assert!(matches!(appender.write(&request(3)), Err(AppendError::Suspect(_))));
+        }
+        appender.finish_sync(sync.run()).unwrap_err();
+        let bytes = disk.bytes(Path::new(PATH)).unwrap();
+        let found = survey(&bytes[..], 0, None, None);
+        assert!(found.is_torn, "{found:?}");
+        assert_eq!(numbers(&bytes[..usize::try_from(found.valid_until).unwrap()]), [1]);
     }
 
     #[test]

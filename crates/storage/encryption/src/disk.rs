@@ -158,6 +158,10 @@ impl DiskFile for ReopenedFile {
         self.file(None)?.begin_sync()
     }
 
+    fn reports_errors_late(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.reports_errors_late())
+    }
+
     fn truncate(&mut self, length: u64) -> io::Result<()> {
         self.file(Some(length))?.truncate(length)
     }

@@ -155,6 +155,18 @@ fn a_failed_write_can_be_retried_after_a_truncation() {
 }
 
 #[test]
+fn late_errors_of_the_underlying_file_are_reported() {
+    let memory = MemoryDisk::default();
+    let created = create(&memory, "a");
+    let mut reopened = over(&memory, "a").append(path()).unwrap();
+    reopened.write_all(b"first").unwrap();
+    assert!(!created.reports_errors_late() && !reopened.reports_errors_late());
+    memory.set_fault(Some(Fault::LostWrites));
+    reopened.write_all(b"second").unwrap_err();
+    assert!(created.reports_errors_late() && reopened.reports_errors_late());
+}
+
+#[test]
 fn data_that_is_written_again_gets_a_new_nonce() {
     let memory = MemoryDisk::default();
     create(&memory, "a").write_all(b"same").unwrap();

@@ -89,6 +89,10 @@ impl DiskFile for Writer {
         self.file.begin_sync()
     }
 
+    fn reports_errors_late(&self) -> bool {
+        self.file.reports_errors_late()
+    }
+
     /// Removes the remains of a failed write. Other lengths require reopening the file.
     fn truncate(&mut self, length: u64) -> io::Result<()> {
         if length != self.end.plaintext {

@@ -7,7 +7,7 @@
 //! Calls are numbered from 1. A test can fail a single call, or all calls from a given one on. It can also block syncs,
 //! to trigger events while a sync is in progress.
 
-use super::{Disk, DiskFile, FileMetadata, Scratch};
+use super::{Disk, DiskFile, FileId, FileMetadata, Scratch};
 use crate::lock::{Mutex, Rank};
 use crate::random::Random;
 use crate::{Millis, clock};
@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub enum Fault {
     From(u64, io::ErrorKind),
     /// The disk is full: writes fail, and all other calls succeed.
     Full,
+    /// As on a full NFS volume, the next write fails and reports that the unsynced data of its file is lost.
+    LostWrites,
 }
 
 /// An unsynced change to a file.
@@ -116,6 +119,8 @@ struct State {
     /// Whether a sync is currently blocked.
     is_held: bool,
     is_off: bool,
+    /// Whether [`Fault::LostWrites`] has occurred.
+    is_remote: bool,
 }
 
 impl State {
@@ -141,7 +146,7 @@ impl State {
                     return Err((*kind).into());
                 }
             }
-            Some(Fault::Full) | None => {}
+            Some(Fault::Full | Fault::LostWrites) | None => {}
         }
         Ok(())
     }
@@ -305,6 +310,14 @@ impl MemoryFile {
 impl Write for MemoryFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut state = self.state.lock();
+        if state.fault.take_if(|fault| *fault == Fault::LostWrites).is_some() {
+            state.is_remote = true;
+            if let Some(content) = state.contents.get_mut(self.file) {
+                content.bytes.iter_mut().skip(content.durable.len()).for_each(|byte| *byte = 0);
+                content.changes.clear();
+            }
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let is_full = state.fault == Some(Fault::Full);
         let full = || Err(io::ErrorKind::StorageFull.into());
         match state.call().and_then(|()| if is_full { full() } else { Ok(()) }) {
@@ -344,6 +357,10 @@ impl DiskFile for MemoryFile {
 
     fn sync_handle(&self) -> Option<Box<dyn DiskFile>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn reports_errors_late(&self) -> bool {
+        self.state.lock().is_remote
     }
 
     fn truncate(&mut self, length: u64) -> io::Result<()> {
@@ -440,7 +457,10 @@ impl Disk for MemoryDisk {
         Ok(state.contents.get(file).map_or_else(FileMetadata::default, |content| FileMetadata {
             bytes: content.bytes.len() as u64,
             written: content.written,
-            id: file as u128,
+            changed: content.written,
+            created: None,
+            // No index is reused, so any creation time makes the ID unique.
+            id: FileId::new(file as u64 + 1, Some(Duration::from_secs(1))),
         }))
     }
 

@@ -435,7 +435,7 @@ impl Writer {
                     break;
                 }
                 Err(AppendError::Suspect(error)) => {
-                    self.abandon("cannot truncate a partial write", Some(&error));
+                    self.abandon("a failed write may have damaged the file", Some(&error));
                     return false;
                 }
             }

@@ -53,6 +53,8 @@ pub enum Fault {
     NoInodes,
     /// An fsync returns an error
     FailingSync,
+    /// A write reports that earlier ones are lost, as on a full NFS volume
+    LostWrites,
     /// A restart with a data file that is truncated, partly zeroed, or has a flipped bit
     DamagedFile,
     /// A restart with an older copy of the data files
@@ -170,7 +172,8 @@ impl Fault {
     /// Returns whether the node can lose its memory. A server with `appendfsync always` exits on a disk error.
     pub(super) fn restarts(self) -> bool {
         use Fault::{
-            Blackout, Command, CrashAfterSave, FailingSync, FullDisk, Kill, NoInodes, PowerCut,
+            Blackout, Command, CrashAfterSave, FailingSync, FullDisk, Kill, LostWrites, NoInodes,
+            PowerCut,
         };
         self.damages()
             || matches!(
@@ -181,6 +184,7 @@ impl Fault {
                     | FullDisk
                     | NoInodes
                     | FailingSync
+                    | LostWrites
                     | Command
             )
     }
@@ -198,6 +202,7 @@ impl Fault {
             | Fault::SlowDisks
             | Fault::FullDisk
             | Fault::NoInodes
+            | Fault::LostWrites
             | Fault::FailingSync => topology.is_lossless(),
             _ => false,
         }
@@ -264,6 +269,7 @@ impl World<'_> {
             Fault::FullDisk => self.impair(node, Defect::Full, end).await,
             Fault::NoInodes => self.impair(node, Defect::NoInodes, end).await,
             Fault::FailingSync => self.impair(node, Defect::FailingSync, end).await,
+            Fault::LostWrites => self.impair(node, Defect::LostWrites, end).await,
             Fault::DamagedFile | Fault::OldData | Fault::OldDisk | Fault::LostDisk => {
                 self.kernel().kill(node);
                 self.damage(node, fault);
@@ -362,6 +368,7 @@ impl World<'_> {
             self.nodes[node].had_disk_errors.set(true);
             self.nodes[node].retention.set(Retention::Nothing);
         }
+        self.kernel().hosts[node].disk.is_remote |= defect == Defect::LostWrites;
         self.kernel().hosts[node].disk.defects.push(defect);
         end.await;
         self.change_host(node, |kernel| remove_one(&mut kernel.hosts[node].disk.defects, &defect));

@@ -30,6 +30,9 @@ pub(crate) struct Disk {
     pub(crate) commits: u64,
     /// Makes [`AOF_DIRECTORY`] a volume of this many bytes.
     pub(crate) aof_capacity: Option<usize>,
+    /// Whether the disk reports itself as NFS, which [`Defect::LostWrites`] requires.
+    pub(crate) is_remote: bool,
+    pub(crate) has_creation_times: bool,
     inodes: Vec<Inode>,
     names: Names,
     /// The states of `names` to which a power cut can return.
@@ -49,6 +52,8 @@ pub(crate) enum Defect {
     NoInodes,
     /// An fsync returns an error.
     FailingSync,
+    /// As on a full NFS volume, unsynced data is lost. The next write to its file reports that, and no fsync does.
+    LostWrites,
     /// The fsync of a file that has durable contents succeeds without an effect.
     LyingSync,
 }
@@ -60,7 +65,11 @@ pub(super) struct Inode {
     pub(super) bytes: Vec<u8>,
     pub(super) created: Duration,
     pub(super) modified: Duration,
+    /// Whether writes bypass the page cache, so that they report their errors at once.
+    pub(super) is_direct: bool,
     durable: Vec<u8>,
+    /// The length up to which a loss has been reported.
+    lost_len: usize,
 }
 
 /// The unit in which a file takes space. It is small, so that a full disk soon cuts a write short.
@@ -73,6 +82,8 @@ impl Default for Disk {
             defects: Vec::new(),
             commits: 0,
             aof_capacity: None,
+            is_remote: false,
+            has_creation_times: true,
             inodes: vec![Inode { is_directory: true, ..Inode::default() }],
             names: Names::from([(ROOT.into(), 0)]),
             earlier_names: Vec::new(),
@@ -216,7 +227,14 @@ impl Disk {
         now: Duration,
     ) -> nix::Result<usize> {
         let free_bytes = self.free_bytes(id);
+        let loses_writes = self.has(Defect::LostWrites);
         let inode = &mut self.inodes[id];
+        let start = inode.durable.len().max(inode.lost_len);
+        if loses_writes && !inode.is_direct && start < inode.bytes.len() {
+            inode.bytes[start..].fill(0);
+            inode.lost_len = inode.bytes.len();
+            return Err(Errno::ENOSPC);
+        }
         let limit = free_bytes
             .map_or(usize::MAX, |free| inode.bytes.len().next_multiple_of(BLOCK_BYTES) + free);
         let end = limit.min(position + bytes.len());
@@ -287,5 +305,16 @@ mod tests {
         disk.put("a", vec![0; BLOCK_BYTES - 1]);
         assert_eq!(disk.write(1, BLOCK_BYTES - 1, b"xy", Duration::ZERO), Ok(1));
         assert_eq!(disk.write(1, BLOCK_BYTES, b"y", Duration::ZERO), Err(Errno::ENOSPC));
+    }
+
+    #[test]
+    fn only_the_next_write_reports_a_lost_one() {
+        let mut disk = Disk { defects: vec![Defect::LostWrites], ..Disk::default() };
+        disk.put("a", b"a".to_vec());
+        assert_eq!(disk.write(1, 1, b"b", Duration::ZERO), Ok(1));
+        assert_eq!(disk.write(1, 2, b"c", Duration::ZERO), Err(Errno::ENOSPC));
+        assert_eq!(disk.write(1, 2, b"c", Duration::ZERO), Ok(1));
+        disk.sync(1, 3).unwrap();
+        assert_eq!(outcomes(&disk), ["a\0c"]);
     }
 }

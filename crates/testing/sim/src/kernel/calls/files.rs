@@ -27,7 +27,10 @@ impl Call<'_> {
             }
             (libc::SYS_pwrite64, [descriptor, buffer, len, position, ..]) => {
                 let bytes = self.tracee.read(buffer, len as usize)?;
-                Ok(self.write_file(self.inode(descriptor)?, position as usize, &bytes)? as u64)
+                let inode = self.inode(descriptor)?;
+                let flags = self.process.file(descriptor)?.borrow().flags;
+                self.host().disk.inode(inode).is_direct = flags & libc::O_DIRECT != 0;
+                Ok(self.write_file(inode, position as usize, &bytes)? as u64)
             }
             (libc::SYS_lseek, [descriptor, distance, origin, ..]) => {
                 self.seek(descriptor, distance as isize, origin as i32)
@@ -255,7 +258,9 @@ impl Call<'_> {
     fn statfs(&mut self, inode: InodeId, out: u64) -> Answer {
         let free =
             self.host().disk.free_bytes(inode).map_or(BLOCKS, |bytes| bytes as u64 / BLOCK_BYTES);
-        let kind = libc::EXT4_SUPER_MAGIC as u64;
+        let kind =
+            if self.host().disk.is_remote { libc::NFS_SUPER_MAGIC } else { libc::EXT4_SUPER_MAGIC }
+                as u64;
         done(self.tracee.write_words(
             out,
             [kind, BLOCK_BYTES, BLOCKS, free, free, 0, 0, 0, 255, BLOCK_BYTES, 0],
@@ -283,7 +288,9 @@ impl Call<'_> {
     /// Writes a `struct statx`.
     fn statx(&mut self, inode: InodeId, out: u64) -> Answer {
         let (mode, size, [created, modified]) = self.metadata(inode);
-        let fields = u64::from(libc::STATX_BASIC_STATS | libc::STATX_BTIME);
+        let created = Some(created).filter(|_| self.host().disk.has_creation_times);
+        let fields = u64::from(libc::STATX_BASIC_STATS | created.map_or(0, |_| libc::STATX_BTIME));
+        let created = created.unwrap_or_default();
         let mut words = [0; 32];
         words[..7].copy_from_slice(&[
             fields | BLOCK_BYTES << 32,
