@@ -6,17 +6,35 @@
 
 use crate::suites::{self, Suite};
 use crate::tidy;
+use crate::variants::VariantRun;
 use harness::build::{self, TestBinary};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::jobs::{self, Job, Report};
 use harness::verdicts::Verdicts;
 use harness::{parallel, run, setup};
+use std::path::PathBuf;
 use std::{env, thread};
 
 /// The name of the long run that repeats the unit tests with more cases of each property.
 const PROPERTIES: &str = "properties";
 /// The number of cases of each property in that run.
 const PROPERTY_CASES: &str = "2000";
+
+/// The options of `cargo xtask soak`.
+#[derive(clap::Args)]
+pub struct SoakArguments {
+    /// The suites to run, instead of all
+    suites: Vec<String>,
+    /// List the suites
+    #[arg(long)]
+    list: bool,
+    /// For the variants of the wire, crash and memory suites: the binary under test, instead of a build
+    #[arg(long, value_name = "PATH")]
+    program: Option<PathBuf>,
+    /// For the same variants: the arguments that select tests, such as a name or `--only WORKLOAD`
+    #[arg(last = true)]
+    selection: Vec<String>,
+}
 
 /// Returns the number of test binaries or suites that run concurrently.
 pub fn test_concurrency() -> usize {
@@ -96,16 +114,28 @@ fn with_background(
 ///
 /// # Errors
 /// Returns an error if a suite is unknown or fails.
-pub fn soak(names: &[String], list: bool) -> Outcome {
-    if list {
+pub fn soak(arguments: &SoakArguments) -> Outcome {
+    let SoakArguments { suites: names, list, program, selection } = arguments;
+    if *list {
         println!("{PROPERTIES:<28}the unit tests with {PROPERTY_CASES} cases of each property");
         for Suite { name, arguments } in suites::LONG {
             println!("{name:<28}{arguments}");
         }
+        for run in VariantRun::all() {
+            println!("{:<28}{}", run.name(), run.description());
+        }
         return Ok(());
     }
+    let is_variant = |name: &String| VariantRun::all().any(|run| run.name() == *name);
+    let has_only_variants = !names.is_empty() && names.iter().all(is_variant);
+    ensure(has_only_variants || program.is_none() && selection.is_empty(), || {
+        "--program and arguments after -- apply only to variants, such as wire-epoll; see --list"
+            .to_owned()
+    })?;
     for name in names {
-        let is_known = name == PROPERTIES || suites::LONG.iter().any(|suite| suite.name == name);
+        let is_known = name == PROPERTIES
+            || is_variant(name)
+            || suites::LONG.iter().any(|suite| suite.name == name);
         ensure(is_known, || format!("unknown suite \"{name}\"; see --list"))?;
     }
     let is_selected = |name: &str| names.is_empty() || names.iter().any(|other| other == name);
@@ -114,12 +144,17 @@ pub fn soak(names: &[String], list: bool) -> Outcome {
     if is_selected(PROPERTIES) {
         verdicts.step(PROPERTIES, properties);
     }
-    run::loudly("cargo", &build::RELEASE)?;
+    if !has_only_variants {
+        run::loudly("cargo", &build::RELEASE)?;
+    }
     for suite in suites::LONG.iter().filter(|suite| is_selected(suite.name)) {
         verdicts.step(suite.name, |verdicts| {
             suite.job()?.run().record(verdicts);
             Ok(())
         });
+    }
+    for run in VariantRun::all().filter(|run| is_selected(&run.name())) {
+        verdicts.step(&run.name(), |verdicts| run.run(program.as_deref(), selection, verdicts));
     }
     verdicts.finish()
 }

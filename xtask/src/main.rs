@@ -14,6 +14,7 @@ mod simulate;
 mod source;
 mod suites;
 mod tidy;
+mod variants;
 
 use blackbox::{
     alerts, backups, cluster_drill, combined, console, crash, differential, drill, endpoint,
@@ -46,13 +47,7 @@ enum Task {
         skip_quick: bool,
     },
     /// Long runs of the suites; most take under 10 minutes
-    Soak {
-        /// The suites to run, instead of all
-        suites: Vec<String>,
-        /// List the suites
-        #[arg(long)]
-        list: bool,
-    },
+    Soak(everything::SoakArguments),
     /// Seeded simulations of groups and clusters under faults
     Simulate(simulate::Arguments),
     /// Bounded model check of lossless mode
@@ -161,7 +156,7 @@ fn perform(task: Task, argv: &[String]) -> Outcome {
     match task {
         Task::Check { base } => check::task(&base),
         Task::Test { skip_quick } => everything::test(skip_quick),
-        Task::Soak { suites, list } => everything::soak(&suites, list),
+        Task::Soak(arguments) => everything::soak(&arguments),
         Task::Simulate(arguments) => simulate::task(arguments),
         Task::Model { deep } => simulate::model(deep),
         Task::Doc => build::documentation(),

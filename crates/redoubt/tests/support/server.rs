@@ -92,6 +92,16 @@ impl Server {
     /// Starts a server in a directory that may contain data. Returns the directory and the server's output if it fails
     /// to start. The first option may be a configuration file.
     pub fn start_in(dir: TempDir, options: &[&str]) -> Result<Server, (TempDir, String)> {
+        Server::start_under(&[], dir, options)
+    }
+
+    /// Like [`Server::start_in`], through a `wrapper` such as `env` or `prlimit`, which must replace itself with the server.
+    pub fn start_under(
+        wrapper: &[&str],
+        dir: TempDir,
+        options: &[&str],
+    ) -> Result<Server, (TempDir, String)> {
+        let program = [wrapper, &[Server::program()]].concat();
         let has_file = options.first().is_some_and(|first| !first.starts_with('-'));
         let (file, options) = options.split_at(usize::from(has_file));
         let mut output_text = String::new();
@@ -103,7 +113,8 @@ impl Server {
             let free = || ports::free(1).unwrap();
             let port = option("--port").map_or_else(free, |port| port.parse().unwrap());
             let output = Output(tempfile::tempfile().unwrap());
-            let child = Command::new(env!("CARGO_BIN_EXE_redoubt"))
+            let child = Command::new(program[0])
+                .args(&program[1..])
                 .arg("server")
                 .args(file)
                 .args(["--port", &port.to_string(), "--save", "", "--io-threads", "2"])
@@ -112,6 +123,7 @@ impl Server {
                 .args(["--bind", "127.0.0.1", "--io-backend", crate::IO_BACKEND])
                 // A test of this timeout sets its own.
                 .args(["--search-timeout", "60000"])
+                .args(harness::variant::options())
                 .args(options)
                 .current_dir(dir.path())
                 .stdout(output.0.try_clone().unwrap())
@@ -182,7 +194,7 @@ impl Server {
 
     /// Returns the path of the binary.
     pub fn program() -> &'static str {
-        env!("CARGO_BIN_EXE_redoubt")
+        harness::variant::program().unwrap_or(env!("CARGO_BIN_EXE_redoubt"))
     }
 
     /// Returns the process ID.

@@ -70,8 +70,9 @@ fn run(arguments: &str) -> (Output, Vec<u16>) {
             let ports = &ports;
             scope.spawn(move || serve(listener, ports, own));
         }
-        let output =
-            Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_redoubt")]).output();
+        let output = Command::new("sh")
+            .args(["-c", &script, crate::support::server::Server::program()])
+            .output();
         for listener in &listeners {
             shutdown(listener, Shutdown::Both).unwrap();
         }

@@ -113,6 +113,11 @@ impl TestBinary {
         ["wire", "wire_slow"].contains(&self.target.as_str())
     }
 
+    /// Returns whether the binary contains wire tests, with any I/O backend.
+    pub fn is_wire(&self) -> bool {
+        self.target.starts_with("wire")
+    }
+
     fn name(&self) -> String {
         let package = self.package.file_name().unwrap_or_default();
         format!("test {}/{}", package.display(), self.target)

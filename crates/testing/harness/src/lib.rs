@@ -24,6 +24,7 @@ pub mod setup;
 pub mod shards;
 pub mod subject;
 pub mod topology;
+pub mod variant;
 pub mod verdicts;
 pub mod wait;
 pub mod wire;

@@ -142,6 +142,9 @@ impl Program {
             command.arg("server");
         }
         command.arg(settings);
+        if self.kind == Kind::Redoubt {
+            command.args(crate::variant::options());
+        }
         if self.offloads_all {
             command.args(["--storage-provider", "flash", "tier", "--tier-offload-all", "yes"]);
         }

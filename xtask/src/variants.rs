@@ -1,0 +1,146 @@
+//! The runs of `cargo xtask soak` that repeat the wire, crash and memory suites as on other hosts.
+
+use crate::everything::test_concurrency;
+use harness::build::{self, TestBinary};
+use harness::failure::Outcome;
+use harness::jobs::{self, Job};
+use harness::verdicts::Verdicts;
+use harness::{run, variant, workspace};
+use std::env;
+use std::path::{Path, PathBuf};
+
+/// A way in which a user's host differs from that of the other tests.
+#[derive(Clone, Copy)]
+struct Variant {
+    name: &'static str,
+    description: &'static str,
+    /// Further options of the servers.
+    options: &'static str,
+    /// The value of `MALLOC_CONF`.
+    allocator: &'static str,
+    /// The value of `cargo xtask memory --servers`.
+    servers: &'static str,
+    is_packaged: bool,
+}
+
+const VARIANTS: [Variant; 3] = [
+    Variant {
+        name: "many-cores",
+        description: "64 event loops and huge pages",
+        options: "--io-threads 64 --io-threads-always-active yes",
+        // The allocator creates 4 arenas per CPU.
+        allocator: "narenas:256,thp:always",
+        servers: "64",
+        is_packaged: false,
+    },
+    Variant {
+        name: "epoll",
+        description: "epoll instead of io_uring",
+        options: "--io-backend epoll",
+        allocator: "",
+        servers: "2",
+        is_packaged: false,
+    },
+    Variant {
+        name: "packaged",
+        description: "the binary of `cargo xtask package`",
+        options: "",
+        allocator: "",
+        servers: "2",
+        is_packaged: true,
+    },
+];
+
+/// A suite that runs in every variant.
+#[derive(Clone, Copy)]
+enum Task {
+    Wire,
+    Crash,
+    Memory,
+}
+
+impl Task {
+    fn name(self) -> &'static str {
+        match self {
+            Task::Wire => "wire",
+            Task::Crash => "crash",
+            Task::Memory => "memory",
+        }
+    }
+}
+
+/// One suite in one variant.
+#[derive(Clone, Copy)]
+pub struct VariantRun {
+    variant: Variant,
+    task: Task,
+}
+
+impl VariantRun {
+    /// Returns all combinations.
+    pub fn all() -> impl Iterator<Item = VariantRun> {
+        VARIANTS.into_iter().flat_map(|variant| {
+            [Task::Wire, Task::Crash, Task::Memory].map(|task| VariantRun { variant, task })
+        })
+    }
+
+    /// Returns the name in `cargo xtask soak NAME`.
+    pub fn name(self) -> String {
+        format!("{}-{}", self.task.name(), self.variant.name)
+    }
+
+    /// Returns the text for `cargo xtask soak --list`.
+    pub fn description(self) -> String {
+        format!("the {} suite with {}", self.task.name(), self.variant.description)
+    }
+
+    /// Runs the suite with the variant's binary, unless `program` replaces it. `arguments` replace those that select the tests.
+    ///
+    /// # Errors
+    /// Returns an error if a build fails.
+    pub fn run(
+        self,
+        program: Option<&Path>,
+        arguments: &[String],
+        verdicts: &mut Verdicts,
+    ) -> Outcome {
+        let program = match program {
+            Some(program) => std::path::absolute(program)?,
+            None => self.build()?,
+        };
+        let suite = |options: &[&str], selection: &[&str]| -> Outcome<Vec<Job>> {
+            let mut job = Job::new(&self.name(), env::current_exe()?, &[self.task.name()]);
+            job.command.env("CARGO_MANIFEST_DIR", workspace::root().join("xtask"));
+            job.command.arg("--program").arg(&program).args(options);
+            if arguments.is_empty() {
+                job.command.args(selection);
+            }
+            Ok(vec![job])
+        };
+        let mut jobs = match self.task {
+            Task::Wire => {
+                build::tests()?.iter().filter(|test| test.is_wire()).map(TestBinary::job).collect()
+            }
+            Task::Crash => suite(&[], &["--cycles", "100"])?,
+            Task::Memory => suite(&["--servers", self.variant.servers], &["--megabytes", "256"])?,
+        };
+        for job in &mut jobs {
+            job.command.args(arguments).env(variant::PROGRAM, &program);
+            job.command
+                .env(variant::OPTIONS, self.variant.options)
+                .env("MALLOC_CONF", self.variant.allocator);
+        }
+        jobs::run_all(jobs, test_concurrency(), verdicts);
+        Ok(())
+    }
+
+    /// Builds the variant's binary, and returns its path.
+    fn build(self) -> Outcome<PathBuf> {
+        if self.variant.is_packaged {
+            run::loudly("cargo", &["xtask", "package"])?;
+            return Ok(workspace::target().join("package/redoubt"));
+        }
+        run::loudly("cargo", &build::RELEASE)?;
+        Ok(workspace::target().join("release/redoubt"))
+    }
+}
