@@ -14,6 +14,7 @@ mod claims;
 mod conflicts;
 pub(crate) mod desired;
 mod events;
+mod eviction;
 mod execute;
 mod failure;
 mod key_file;
@@ -84,6 +85,8 @@ const GROUPS_AT_ONCE: u16 = 8;
 /// The state shared by all reconciliation rounds.
 struct Operator {
     writer: KubeWriter,
+    /// The client for watches, which are idle for longer than a request may be.
+    watch_client: Client,
     leader: Arc<Leader>,
     recorders: events::Recorders,
     timeouts: Timeouts,
@@ -100,12 +103,13 @@ struct Operator {
 }
 
 impl Operator {
-    fn new(client: Client, me: &str, namespace: Option<String>) -> Operator {
+    fn new(client: Client, watch_client: Client, me: &str, namespace: Option<String>) -> Operator {
         let leader = Arc::new(Leader::default());
         let reporter =
             Reporter { controller: "redoubt-operator".to_owned(), instance: Some(me.to_owned()) };
         Operator {
             writer: KubeWriter::new(client.clone(), Arc::clone(&leader)),
+            watch_client,
             leader,
             recorders: events::Recorders::new(client, reporter),
             timeouts: Timeouts::default(),
@@ -119,8 +123,9 @@ impl Operator {
         }
     }
 
+    /// Returns the API for listing and watching the objects of a kind.
     fn api(&self, resource: &ApiResource) -> Api<DynamicObject> {
-        let client = self.writer.client.clone();
+        let client = self.watch_client.clone();
         match &self.namespace {
             Some(namespace) => Api::namespaced_with(client, namespace, resource),
             None => Api::all_with(client, resource),
@@ -208,8 +213,8 @@ impl Operator {
             tokio::time::sleep(CRD_POLL_INTERVAL).await;
         }
         let pods: Api<Pod> = match &self.namespace {
-            Some(namespace) => Api::namespaced(self.writer.client.clone(), namespace),
-            None => Api::all(self.writer.client.clone()),
+            Some(namespace) => Api::namespaced(self.watch_client.clone(), namespace),
+            None => Api::all(self.watch_client.clone()),
         };
         let config = watcher::Config::default;
         let watched = Controller::new_with(self.api(&kind.resource()), config(), kind.resource())

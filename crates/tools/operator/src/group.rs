@@ -15,7 +15,7 @@ use crate::facts::{RegionLink, Upstream};
 use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, PodSpec, ResourceRequirements};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-pub use names::{Labels, ROLE_LABEL, SHARD_LABEL, endpoint_setting};
+pub use names::{Labels, ROLE_LABEL, SHARD_LABEL, endpoint_setting, service_name};
 use operations::Operations;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -322,6 +322,8 @@ pub struct Group {
     pub restore: Option<Restore>,
     /// The backup configuration.
     pub backups: Option<Backups>,
+    /// The hash of the secrets that the backup pod reads only at its start.
+    pub backup_credentials: Option<String>,
     /// The network policy, if the manifest enables one.
     pub policy: Option<Policy>,
     /// The zones, the maintenance window and other policies.
@@ -411,6 +413,7 @@ impl Default for Group {
             region: None,
             restore: None,
             backups: None,
+            backup_credentials: None,
             policy: None,
             operations: Operations::default(),
             topology: Topology::default(),

@@ -212,7 +212,7 @@ fn read_placement_rules(object: &DynamicObject, group: &mut Group) -> Result<(),
 /// The setting with the placement rules of new pods.
 pub const PLACEMENT_SETTING: &str = "cluster-initial-placement-rules";
 
-/// The maximum name length. Host names are derived from the name by adding up to 15 characters.
+/// The maximum name length. Pod names add up to 15 characters; a longer name of a Service is shortened.
 const NAME_MAX: usize = 48;
 
 /// Returns the identity of `object`.

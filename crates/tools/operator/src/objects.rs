@@ -14,7 +14,8 @@ mod services;
 
 use crate::group::{Group, Member};
 pub use backup::{
-    backup_labels, pod_restore_settings, restore_into, restore_settings, restorer, restorer_name,
+    CREDENTIALS, backup_labels, backup_name, pod_restore_settings, restore_into, restore_settings,
+    restorer, restorer_name,
 };
 pub use config::files as config_files;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;

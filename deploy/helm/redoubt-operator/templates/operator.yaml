@@ -17,6 +17,8 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
+        # The emptyDir has only temporary files.
+        cluster-autoscaler.kubernetes.io/safe-to-evict: "true"
     spec:
       serviceAccountName: {{ .Release.Name }}
       {{- with .Values.imagePullSecrets }}

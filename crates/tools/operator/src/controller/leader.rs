@@ -52,7 +52,9 @@ impl Leader {
         let mut foreign = None;
         loop {
             let led = self.check().is_ok();
-            if let Err(error) = self.try_acquire(&api, me, &mut foreign).await {
+            // A response that takes longer would grant no time as the leader.
+            let attempt = self.try_acquire(&api, me, &mut foreign);
+            if let Err(error) = within(TERM.saturating_sub(MARGIN), attempt).await {
                 tracing::warn!("cannot acquire or renew the lease {namespace}/{NAME}: {error}");
             }
             match (led, self.check().is_ok()) {
@@ -126,14 +128,25 @@ impl Leader {
             return;
         }
         let api: Api<Lease> = Api::namespaced(client, namespace);
-        let Ok(mut lease) = api.get(NAME).await else { return };
+        let Ok(mut lease) = within(MARGIN, api.get(NAME)).await else { return };
         if let Some(spec) = &mut lease.spec {
             spec.holder_identity = None;
         }
-        if let Err(error) = api.replace(NAME, &PostParams::default(), &lease).await {
+        if let Err(error) = within(MARGIN, api.replace(NAME, &PostParams::default(), &lease)).await
+        {
             tracing::warn!("cannot release the lease {namespace}/{NAME}: {error}");
         }
     }
+}
+
+/// Fails a request that takes longer than `timeout`.
+async fn within<T>(
+    timeout: Duration,
+    request: impl Future<Output = Result<T, kube::Error>>,
+) -> Result<T, kube::Error> {
+    let late = || format!("no response from the API server in {} s", timeout.as_secs());
+    let result = tokio::time::timeout(timeout, request).await;
+    result.unwrap_or_else(|_| Err(kube::Error::Service(late().into())))
 }
 
 fn millis(time: Duration) -> u64 {

@@ -31,8 +31,8 @@ pub struct Pods {
     pub observed: BTreeMap<String, ObservedPod>,
     /// The address of each pod, for sending commands.
     pub addresses: BTreeMap<String, PodAddress>,
-    /// The [`MOUNTED`] annotation of each pod.
-    pub mounted: BTreeMap<String, String>,
+    /// The annotations of each pod.
+    pub annotations: BTreeMap<String, BTreeMap<String, String>>,
     /// The config maps that the pods mount.
     pub config_maps: BTreeSet<String>,
     /// The pods without an owner.
@@ -101,8 +101,7 @@ pub async fn pods(
             ..self::pod(operator, &pod, node, is_fenced).await
         };
         pods.observed.insert(name.clone(), observed);
-        let mounted = pod.annotations().get(MOUNTED).cloned().unwrap_or_default();
-        pods.mounted.insert(name.clone(), mounted);
+        pods.annotations.insert(name.clone(), pod.annotations().clone());
         pods.addresses.insert(name, pod_address);
     }
     Ok(pods)

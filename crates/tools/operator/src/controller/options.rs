@@ -16,6 +16,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const DESCRIPTION: &str = "Run the operator, which reconciles Redoubt groups. Several operators can run; they elect a leader.";
 
+/// How long a request may receive no data. The API server ends a request after 60 s, so a longer wait is a dead connection.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
+/// How long a watch, or the list before it, may receive no data. The API server ends a watch after 290 s.
+const WATCH_TIMEOUT: Duration = Duration::from_mins(5);
+
 /// The address of the HTTP server, or `None` if it is disabled. The alias keeps `clap` from making the option optional.
 type MetricsAddress = Option<SocketAddr>;
 
@@ -87,14 +92,13 @@ pub fn main(args: &[OsString]) -> ExitCode {
 /// Runs until the process receives SIGTERM or SIGINT.
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     logline::start("operator")?;
-    let mut config = Config::infer().await?;
-    // An eviction blocked by a disruption budget also returns 429, which must not delay the round with retries.
-    config.default_retry = false;
+    let config = Config::infer().await?;
     let home = env::var("POD_NAMESPACE").unwrap_or_else(|_| config.default_namespace.clone());
     let me =
         env::var("POD_NAME").unwrap_or_else(|_| format!("redoubt-operator-{}", std::process::id()));
-    let client = Client::try_from(config)?;
-    let mut operator = Operator::new(client.clone(), &me, options.namespace);
+    let watch_client = connect(config.clone(), WATCH_TIMEOUT)?;
+    let client = connect(config, REQUEST_TIMEOUT)?;
+    let mut operator = Operator::new(client.clone(), watch_client.clone(), &me, options.namespace);
     operator.timeouts.node = Duration::from_secs(options.node_lost_after_s);
     operator.writer.end_after = options.end_after;
     let environment = &mut operator.environment;
@@ -117,12 +121,23 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         () = campaign => {}
         () = work(&operator, options.is_once) => {}
-        () = operator.conflicts.watch(client.clone(), operator.namespace.as_deref()) => {}
+        () = operator.conflicts.watch(watch_client, operator.namespace.as_deref()) => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
     operator.leader.resign(client, &home).await;
     Ok(())
+}
+
+/// Returns a client whose requests fail after `timeout` without data. By default, they would wait forever.
+fn connect(mut config: Config, timeout: Duration) -> Result<Client, kube::Error> {
+    // An eviction blocked by a disruption budget also returns 429, which must not delay the round with retries.
+    config.default_retry = false;
+    config.read_timeout = Some(timeout);
+    config.write_timeout = Some(timeout);
+    // Otherwise the time that a connection was idle counts against its next request.
+    config.reset_reader_on_write = true;
+    Client::try_from(config)
 }
 
 /// Extracts the cluster domain from the search list of a pod's `resolv.conf`, which contains `svc.DOMAIN`.
@@ -159,6 +174,20 @@ mod tests {
             assert_eq!(cluster_domain(&text).as_deref(), Some("k8s.example"));
         }
         assert_eq!(cluster_domain("search example.com\n"), None);
+    }
+
+    #[tokio::test]
+    async fn a_request_without_a_response_fails() {
+        // The kernel accepts the connection, which is never read.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let mut config = Config::new(url.parse().unwrap());
+        config.root_cert = Some(Vec::new());
+        let client = connect(config, Duration::from_millis(50)).unwrap();
+        let result = tokio::time::timeout(Duration::from_mins(1), client.apiserver_version()).await;
+        let error = result.expect("the request has a deadline").unwrap_err();
+        let text = super::super::Failure::from(error).to_string();
+        assert!(text.ends_with("timed out"), "{text}");
     }
 
     #[test]

@@ -47,6 +47,7 @@ impl Operator {
         let desired = desired::desired_state(&group, good.as_ref(), &stored.memory.roster);
         observed.pressure_since = self.pressure_since(&group, &desired, &observed).await;
         add_observations(&mut group, &desired, &observed);
+        group.backup_credentials = secrets::backup_credentials(&self.writer, &group).await?;
         let first = first_primary(&desired, &observed);
         let shared = objects::shared(&group, first.as_deref());
         let mounted = desired::mounted(&shared);
@@ -57,6 +58,8 @@ impl Operator {
             self.admit_pods(&group, &pods).await?;
             obstacle = self.apply(shared, &group, &related).await?;
             self.record_mounts(&group, &pods, &mounted).await?;
+            // An obstacle may be a disruption budget that could not be applied.
+            self.permit_evictions(&group, &pods, obstacle.is_none()).await?;
         }
         let step = match &obstacle {
             Some(obstacle) if pods.observed.is_empty() => Step::Wait(obstacle.to_string()),
@@ -94,8 +97,11 @@ impl Operator {
 
     /// Annotates the pods with the hash of the files that they mount, which makes their kubelets refresh those.
     async fn record_mounts(&self, group: &Group, pods: &Pods, hash: &str) -> Result<(), Failure> {
-        for (pod, _) in pods.mounted.iter().filter(|(_, known)| *known != hash) {
-            self.writer.mark_pod(&group.owner.namespace, pod, observe::MOUNTED, hash).await?;
+        for (pod, annotations) in &pods.annotations {
+            if annotations.get(observe::MOUNTED).is_none_or(|known| known != hash) {
+                let changes = serde_json::json!({ observe::MOUNTED: hash });
+                self.writer.annotate_pod(&group.owner.namespace, pod, &changes).await?;
+            }
         }
         Ok(())
     }

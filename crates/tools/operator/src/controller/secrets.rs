@@ -8,6 +8,7 @@ use crate::objects;
 use client::TlsOptions;
 use client::tls::Connector;
 use k8s_openapi::ByteString;
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use std::collections::BTreeMap;
@@ -141,6 +142,44 @@ fn remote_credentials(group: &Group) -> Vec<(&String, Option<&String>)> {
         );
     }
     all
+}
+
+/// Returns a hash of the backup store's credentials and CA certificates, if it has any.
+///
+/// # Errors
+/// Returns an error if a request to the API server fails.
+pub async fn backup_credentials(
+    writer: &KubeWriter,
+    group: &Group,
+) -> Result<Option<String>, Failure> {
+    let Some(Backups { store, .. }) = &group.backups else { return Ok(None) };
+    let api: Api<Secret> = Api::namespaced(writer.client.clone(), &group.owner.namespace);
+    let access = store.access.iter().map(|secret| (secret, None));
+    let authority = store.authority.iter().map(|at| (&at.secret, Some(&at.key)));
+    let mut contents = Vec::new();
+    for (name, key) in access.chain(authority) {
+        let secret = api.get_opt(name).await?.unwrap_or_default();
+        let mut data = secret.data.unwrap_or_default();
+        data.retain(|name, _| key.is_none_or(|key| key == name));
+        if data.is_empty() {
+            // A new pod could not start, while the running one may still have valid credentials.
+            return applied_backup_credentials(writer, group).await;
+        }
+        // The UID is a salt, which those who can read only pods do not have.
+        contents.push(serde_json::json!([secret.metadata.uid, data]).to_string());
+    }
+    Ok((!contents.is_empty()).then(|| objects::digest(&contents.concat())))
+}
+
+async fn applied_backup_credentials(
+    writer: &KubeWriter,
+    group: &Group,
+) -> Result<Option<String>, Failure> {
+    let api: Api<Deployment> = Api::namespaced(writer.client.clone(), &group.owner.namespace);
+    let deployment = api.get_opt(&objects::backup_name(group)).await?;
+    let annotations =
+        deployment.and_then(|deployment| deployment.spec?.template.metadata?.annotations);
+    Ok(annotations.and_then(|mut annotations| annotations.remove(objects::CREDENTIALS)))
 }
 
 /// Generates the secrets that the group needs and that do not exist yet.

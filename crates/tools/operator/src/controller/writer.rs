@@ -205,19 +205,18 @@ impl KubeWriter {
         self.change(api.delete(name, &only(uid))).await.map(drop)
     }
 
-    /// Sets an annotation on a pod.
+    /// Applies a merge patch to the annotations of a pod.
     ///
     /// # Errors
     /// Returns an error if this operator is not the leader or the API server rejects the request.
-    pub async fn mark_pod(
+    pub async fn annotate_pod(
         &self,
         namespace: &str,
         pod: &str,
-        name: &str,
-        value: &str,
+        changes: &Value,
     ) -> Result<(), Failure> {
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
-        let change = Patch::Merge(json!({ "metadata": { "annotations": { name: value } } }));
+        let change = Patch::Merge(json!({ "metadata": { "annotations": changes } }));
         self.change(api.patch_metadata(pod, &PatchParams::default(), &change)).await.map(drop)
     }
 

@@ -5,6 +5,7 @@
 
 use super::{Group, Member, Naming, SecretKey, Shape};
 use crate::facts::IN_SERVICE_LABEL;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// The labels of a pod, or a label selector.
@@ -14,11 +15,27 @@ pub type Labels = BTreeMap<String, String>;
 pub const ROLE_LABEL: &str = "redoubt.io/role";
 /// The label with the shard that a pod serves.
 pub const SHARD_LABEL: &str = "redoubt.io/shard";
+/// The maximum length of a DNS label, and therefore of a Service's name.
+const LABEL_BYTES_MAX: usize = 63;
+/// The length of the longest suffix, `-follower-additional`, which a shortened name retains.
+const SUFFIX_BYTES_MAX: usize = 20;
 const PRIMARY: &str = "primary";
 const REPLICA: &str = "replica";
 
 pub(crate) fn labels<const N: usize>(pairs: [(&str, &str); N]) -> Labels {
     pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// Returns `name` if a Service can have it. In a longer name, a hash replaces the middle.
+pub fn service_name(name: String) -> String {
+    if name.len() <= LABEL_BYTES_MAX {
+        return name;
+    }
+    let hash = Sha256::digest(&name).first_chunk().copied().unwrap_or_default();
+    let hash = format!("-{:08x}", u32::from_be_bytes(hash));
+    let start = name.floor_char_boundary(LABEL_BYTES_MAX - SUFFIX_BYTES_MAX - hash.len());
+    let end = name.ceil_char_boundary(name.len() - SUFFIX_BYTES_MAX);
+    format!("{}{hash}{}", &name[..start], &name[end..])
 }
 
 /// Returns the setting for the port of the endpoint.
@@ -92,7 +109,9 @@ impl Group {
     pub fn subdomain(&self, member: &Member) -> String {
         match self.naming {
             Naming::Failover => self.prefix(),
-            Naming::OpsTree if self.is_sharded() => format!("{}-headless", set(&member.name)),
+            Naming::OpsTree if self.is_sharded() => {
+                service_name(format!("{}-headless", set(&member.name)))
+            }
             _ => format!("{}-headless", self.owner.name),
         }
     }

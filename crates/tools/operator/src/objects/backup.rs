@@ -20,6 +20,8 @@ use kube::core::DynamicObject;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+/// The annotation of the backup pod with [`Group::backup_credentials`]. A new value makes the Deployment replace the pod.
+pub const CREDENTIALS: &str = "redoubt.io/credentials";
 /// The mount path of a PVC with backups.
 const BACKUP_DIR: &str = "/backups";
 /// The directory in which a backup is unpacked.
@@ -71,7 +73,7 @@ pub(super) fn backup_deployment(group: &Group) -> Option<DynamicObject> {
     let default = small_resources(group)
         .map(|small| ResourceRequirements { limits: group.resources.limits.clone(), ..small });
     container.resources = container.resources.or(default);
-    // A container that has stored nothing for minutes is restarted, which also picks up new credentials.
+    // A container that has received nothing from the servers for minutes is restarted.
     container.liveness_probe = Some(probe("/live", 30, 10));
     container.readiness_probe = Some(probe("/ready", 2, 3));
     let spec = spec(group, &backups.store, container, volumes);
@@ -80,14 +82,22 @@ pub(super) fn backup_deployment(group: &Group) -> Option<DynamicObject> {
     pod_labels.extend(labels.clone());
     // A backup made before the restore completes would become the newest backup.
     let is_desired = !group.is_stopped && !group.awaits_backup;
-    let body = json!({ "spec": {
+    let mut body = json!({ "spec": {
         // Two pods would write to the same location.
         "replicas": usize::from(is_desired),
         "strategy": { "type": "Recreate" },
         "selector": { "matchLabels": labels },
         "template": { "metadata": { "labels": pod_labels }, "spec": spec },
     }});
-    Some(object(group, "apps/v1", "Deployment", &format!("{}-backup", group.prefix()), body))
+    if let Some(hash) = &group.backup_credentials {
+        body["spec"]["template"]["metadata"]["annotations"] = json!({ CREDENTIALS: hash });
+    }
+    Some(object(group, "apps/v1", "Deployment", &backup_name(group), body))
+}
+
+/// Returns the name of the backup Deployment.
+pub fn backup_name(group: &Group) -> String {
+    format!("{}-backup", group.prefix())
 }
 
 /// Returns the variables with which the backup process refuses the store of another dataset.

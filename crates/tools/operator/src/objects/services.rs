@@ -7,7 +7,7 @@
 
 use super::object;
 use crate::facts::{AGENT_PORT, BUS_PORT_OFFSET, IN_SERVICE_LABEL, SENTINEL_PORT};
-use crate::group::{Group, Labels, Naming, ROLE_LABEL};
+use crate::group::{Group, Labels, Naming, ROLE_LABEL, service_name};
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ struct Service {
 
 impl Service {
     fn new(name: impl Into<String>, to: ServiceTarget) -> Service {
-        let name = name.into();
+        let name = service_name(name.into());
         Service { name, to, is_headless: false, is_outside: false, has_metrics: false }
     }
 

@@ -44,6 +44,44 @@ fn services_have_the_names_of_the_original_operators() {
 }
 
 #[test]
+fn every_accepted_name_yields_valid_and_distinct_services() {
+    let mut all = std::collections::BTreeSet::new();
+    // The names differ only in a part that is replaced by the hash.
+    let names_of = |len: usize| {
+        ["b", "c"].map(|middle| format!("{}{middle}{}", "a".repeat(38), "a".repeat(len - 39)))
+    };
+    for name in (43..=48).flat_map(names_of) {
+        let mut manifest = crate::samples::object(CLUSTER);
+        manifest.metadata.name = Some(name.clone());
+        let group =
+            crate::kinds::read(&manifest, &crate::kinds::RelatedObjects::default()).unwrap();
+        let services = of_kind(&group, "Service");
+        let services = names(&services);
+        for service in &services {
+            assert!(service.len() <= 63 && all.insert((*service).to_owned()), "{service}");
+        }
+        for member in group.members() {
+            assert!(member.name.len() <= 63 && services.contains(&&*group.subdomain(&member)));
+        }
+        for suffix in ["leader-headless", "follower-headless", "follower-additional"] {
+            let whole = format!("{name}-{suffix}");
+            assert!(whole.len() > 63 || services.contains(&&*whole), "{whole} is renamed");
+            assert!(services.iter().any(|service| service.ends_with(suffix)), "{services:?}");
+        }
+    }
+}
+
+#[test]
+fn new_credentials_change_the_template_of_the_backup_pod() {
+    let mut group = own("{backup: {store: 's3://b/shop', credentialsSecret: keys}}").unwrap();
+    let without = of_kind(&group, "Deployment").remove(0);
+    assert_eq!(without.data["spec"]["template"]["metadata"].get("annotations"), None);
+    group.backup_credentials = Some("1f".to_owned());
+    let with = of_kind(&group, "Deployment").remove(0);
+    assert_eq!(with.data["spec"]["template"]["metadata"]["annotations"][super::CREDENTIALS], "1f");
+}
+
+#[test]
 fn exporters_and_the_cli_do_not_depend_on_the_password_at_startup() {
     for (exporter, rest, user) in [
         ("", "", "redoubt-internal"),

@@ -63,7 +63,7 @@ fn read_sentinel_object(
     let name = object.metadata.name.clone().unwrap_or_default();
     let mut fields = Fields::of(object, &format!("RedisSentinel {name}: spec"));
     let size = fields.count("clusterSize")?.unwrap_or(3);
-    group.sentinel_service = format!("{name}-sentinel");
+    group.sentinel_service = crate::group::service_name(format!("{name}-sentinel"));
     fields.take("redisSentinelConfig.redisReplicationName");
     // Sentinels authenticate to the servers as the internal user.
     fields.take("redisSentinelConfig.redisReplicationPassword");
