@@ -22,6 +22,7 @@ mod forward_rights;
 mod forwards;
 mod groups;
 mod guide;
+mod hosts;
 mod kept_files;
 mod large_cluster;
 mod large_values;

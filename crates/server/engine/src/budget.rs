@@ -306,7 +306,7 @@ impl<'a> Budget<'a> {
         let has_priority =
             command.flags.has(Flag::Write) && (is_replying || !command.may_allocate());
         let level = if has_priority { levels.last_resort() } else { levels.grantable() };
-        (bytes > levels.unreserved()).then_some(level)
+        self.node.needs_reservation(bytes).then_some(level)
     }
 
     /// Checks that the process has room for `bytes` more.
@@ -349,7 +349,11 @@ impl<'a> Budget<'a> {
             meter.reply_bytes.get() <= UNCHECKED_BYTES_MAX && len <= 2 * UNCHECKED_BYTES_MAX;
         let mut is_ample = true;
         let mut capacity = capacity;
-        if !is_short && let Some(level) = self.level_for(len) {
+        // Only so many event loops make short replies add up faster than they are measured.
+        let is_crowded = reads && self.node.is_crowded(meter.reply_bytes.get());
+        let level = if is_short { None } else { self.level_for(len) };
+        if let Some(level) = level.or_else(|| is_crowded.then(|| self.node.levels().last_resort()))
+        {
             meter.reservation.take();
             meter.buffer_reservation.take();
             let least_bytes = growth_bytes(buffer.len(), len);

@@ -6,6 +6,7 @@ pub mod cold_store;
 pub mod defrag;
 pub mod demand;
 pub mod evict;
+pub mod huge_pages;
 mod kernel;
 pub mod lazyfree;
 pub mod pressure;

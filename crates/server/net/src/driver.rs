@@ -12,7 +12,8 @@ mod ring;
 
 use crate::connection::Connection;
 use crate::output_queue::Chunk;
-use conf::{IoBackend, Settings};
+use conf::IoBackend;
+use engine::Node;
 use std::io;
 use std::os::fd::BorrowedFd;
 
@@ -150,13 +151,17 @@ pub(crate) trait Driver {
     fn next_sent(&mut self) -> Option<SendCompletion>;
 }
 
-/// Opens the driver selected by `settings`. The automatic choice is `io_uring`, unless it is unavailable or all clients
+/// Opens the driver selected by the settings. The automatic choice is `io_uring`, unless it is unavailable or all clients
 /// use TLS. If `io_uring` was requested but is unavailable, falls back to epoll, and logs a warning if `logs_fallback` is set.
-pub(crate) fn open(settings: &Settings, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {
+pub(crate) fn open(node: &Node, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {
+    /// The fraction of the limit of the process that the receive buffers of all event loops may take.
+    const BUFFERS_DIVISOR: u64 = 64;
+    let settings = node.settings();
     let backend = settings.io_backend.get();
     let is_all_encrypted = settings.port.get() == 0 && settings.tls_port.get() != 0;
     if backend == IoBackend::IoUring || backend == IoBackend::Auto && !is_all_encrypted {
-        match ring::Ring::open() {
+        let loops = node.connections().loops().mailboxes().len().max(1) as u64;
+        match ring::Ring::open(node.process_limit_bytes() / BUFFERS_DIVISOR / loops) {
             Ok(ring) => return Ok(Box::new(ring)),
             Err(error) if logs_fallback && backend == IoBackend::IoUring => {
                 tracing::warn!("Cannot use io_uring: {error}; falling back to epoll");

@@ -1,5 +1,8 @@
-//! The open file limit. It is raised as in Redis, and divided so that clients cannot use up the descriptors needed for
-//! files, replicas and Sentinel links.
+//! The open file limit. It is divided so that clients cannot use up the descriptors needed for files, event loops, replicas
+//! and Sentinel links.
+//!
+//! The hard limit is raised as in Redis. The soft limit is raised to the hard one, because no reserve could cover the links
+//! that each event loop opens to each node, or the drivers of its spare threads.
 //!
 //! A server shares the limit with its embedded sentinel. Both get their full share if the system allows it. Otherwise
 //! the sentinel gets one eighth, and the server's clients get the rest.
@@ -7,8 +10,11 @@
 use conf::Settings;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors reserved for files, replicas and listeners.
+/// Descriptors reserved for files, replicas, listeners and the first [`INCLUDED_LOOPS`] event loops.
 const RESERVED: u64 = 32;
+const INCLUDED_LOOPS: u64 = 2;
+/// Descriptors reserved per further event loop: its waker, its ring, and the epoll instances of its driver and its links.
+const PER_LOOP: u64 = 4;
 /// Descriptors reserved for a sentinel's links to instances.
 const SENTINEL_LINKS: u64 = 1_000;
 /// Descriptors reserved per monitored group, if that gives a higher total. A group of 3 nodes uses 8.
@@ -30,14 +36,15 @@ pub(crate) struct Shares {
     pub(crate) sentinel: u64,
 }
 
-/// Raises the limit to cover `maxclients` and the embedded sentinel, if any, as far as the system allows. Returns the
-/// shares.
-pub(crate) fn of_server(settings: &Settings) -> Shares {
+/// Raises the limit to cover `maxclients`, `loops` event loops and the embedded sentinel, if any, as far as the system
+/// allows. Returns the shares.
+pub(crate) fn of_server(settings: &Settings, loops: usize) -> Shares {
     let has_sentinel = settings.sentinel_port.get() != 0;
     let sentinel = if has_sentinel { SENTINEL_CLIENTS + SENTINEL_LINKS } else { 0 };
     let clients = settings.maxclients.count();
     let pages = if settings.metrics_port.get() != 0 { PAGES } else { 0 };
-    let others = pages + if settings.has_tier() { engine::tiering::FILES_MAX } else { 0 };
+    let tier = if settings.has_tier() { engine::tiering::FILES_MAX } else { 0 };
+    let others = pages + tier + (loops as u64).saturating_sub(INCLUDED_LOOPS) * PER_LOOP;
     let limit = raise(clients + sentinel + others + RESERVED);
     share(clients, sentinel, limit.saturating_sub(others))
 }
@@ -61,21 +68,15 @@ fn share(clients: u64, sentinel: u64, limit: u64) -> Shares {
     Shares { clients: clients.min(left), sentinel }
 }
 
-/// Raises the limit to `wanted`, or as far as possible. Returns a lower bound of the resulting limit.
+/// Raises the limit to at least `wanted`, or as far as possible. Returns how much of `wanted` is available.
 fn raise(wanted: u64) -> u64 {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current.is_none_or(|current| current >= wanted) {
-        return wanted;
-    }
-    let maximum = limit.maximum.map(|maximum| maximum.max(wanted));
-    setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum })
-        .map(|()| wanted)
-        .or_else(|_| {
-            let most = limit.maximum.unwrap_or(wanted).min(wanted);
-            setrlimit(Resource::Nofile, Rlimit { current: Some(most), maximum: limit.maximum })
-                .map(|()| most)
-        })
-        .unwrap_or_else(|_| limit.current.unwrap_or(wanted))
+    // Linux has no infinite limit of open files.
+    let hard = getrlimit(Resource::Nofile).maximum.unwrap_or(wanted);
+    let set =
+        |limit| setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum: Some(limit) });
+    // Only a privileged process can raise the hard limit. The result shows in the limit that is read back.
+    let _ = set(hard.max(wanted)).or_else(|_| set(hard));
+    getrlimit(Resource::Nofile).current.map_or(wanted, |current| current.min(wanted))
 }
 
 #[cfg(test)]

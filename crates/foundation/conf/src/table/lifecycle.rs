@@ -44,8 +44,8 @@ macro_rules! lifecycle_settings {
         oom_score_adj_values: List =
             Row::list("oom-score-adj-values", &["0", "200", "800"], parse::oom_values)
             .acts(&[Program(OomScore)]);
-        /// Accepted for compatibility; has no effect. Redis disables transparent huge pages because it forks, and
-        /// Redoubt does not fork.
+        /// Disables transparent huge pages for the server, unless `MALLOC_CONF` requests them. With `no`, the host's
+        /// setting applies while the process is far from its memory limit.
         disable_thp: Flag = Row::flag("disable-thp", true).immutable();
         /// Accepted for compatibility; has no effect. No warning prevents the server from starting.
         ignore_warnings: Text = Row::text("ignore-warnings", "");

@@ -36,9 +36,11 @@ impl Node {
     /// Returns whether a small buffer can grow to `capacity` without a reservation, if its pages are written at once. Usually
     /// measures nothing.
     pub fn has_small_room(&self, capacity: usize) -> bool {
+        // All event loops may rely on the same measurement.
+        let factor = usize::try_from(self.loop_count()).unwrap_or(0).max(AMPLE_FACTOR);
         capacity <= SMALL_BUFFER_BYTES
             && self.room() == Room::Enough
-            && AMPLE_FACTOR * capacity + self.input_margin_bytes() <= self.free_bytes()
+            && factor * capacity + self.input_margin_bytes() <= self.free_bytes()
     }
 
     /// Returns what must stay free beside an input buffer, for the input that other clients have sent before theirs is checked.

@@ -3,13 +3,17 @@
 //! A client that does not read can fill megabytes of socket buffer faster than they are measured. If all clients together
 //! could exceed the free memory, their sockets therefore accept less, and the rest stays in the output buffers.
 
-use super::process::Levels;
+use super::process::{Levels, MARGIN_LOOPS};
 use crate::node::Node;
+use base::host::KernelCharges;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// How long the charges are cached near the limit, and otherwise.
 const TIGHT_AGE_US: u64 = 2_000;
 const AGE_US: u64 = 100_000;
+/// An estimate for the stacks, page tables and ring of an event loop. Cgroup v1 charges them, but reports them only together
+/// with reclaimable caches.
+const LOOP_BYTES: u64 = 160 << 10;
 /// The bounds on the unsent bytes in a socket. The upper one is the default of `net.ipv4.tcp_wmem`.
 const UNSENT_BYTES_MIN: u64 = 16 << 10;
 const UNSENT_BYTES_MAX: u64 = 4 << 20;
@@ -29,11 +33,16 @@ impl Node {
     pub(super) fn measure_kernel(&self, levels: Levels, now_us: u64) -> u64 {
         let process = self.memory().process();
         if now_us >= process.kernel_expiry_us.load(Relaxed) {
-            let charges = base::host::kernel_charges();
+            let Ok(charges) = base::host::kernel_charges() else {
+                // No descriptor is free, so the last value is the best estimate.
+                process.kernel_expiry_us.store(now_us + AGE_US, Relaxed);
+                return process.kernel_bytes();
+            };
             let age_us =
                 if charges.is_some() && process.is_tight() { TIGHT_AGE_US } else { AGE_US };
             process.kernel_expiry_us.store(now_us + age_us, Relaxed);
-            let charges = charges.unwrap_or_default();
+            let other_bytes = self.loop_count().saturating_sub(MARGIN_LOOPS) * LOOP_BYTES;
+            let charges = charges.unwrap_or(KernelCharges { socket_bytes: 0, other_bytes });
             // A lower `maxmemory-process` has already left room for them.
             let spare_bytes = self.memory().usage().host_limit_bytes().saturating_sub(levels.0);
             let bytes = (charges.socket_bytes + charges.other_bytes).saturating_sub(spare_bytes);

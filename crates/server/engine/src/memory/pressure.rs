@@ -16,8 +16,8 @@
 //! The kernel counts resident pages, which the allocator's counters do not show. A thread therefore measures them whenever it has
 //! allocated a small part of what is left, so that no rate of writes can outrun the measurements.
 
-use super::process::{Levels, Room};
-use super::{defrag, evict, usage};
+use super::process::{Levels, MARGIN_LOOPS, Room};
+use super::{defrag, evict, huge_pages, usage};
 use crate::budget::Uncounted;
 use crate::gates;
 use crate::node::Node;
@@ -29,6 +29,8 @@ use std::time::Duration;
 /// The bounds on what a thread allocates between two measurements.
 const STEP_BYTES_MIN: u64 = 128 << 10;
 const STEP_BYTES_MAX: u64 = 16 << 20;
+/// The lower bound if so many event loops would together pass a level with [`STEP_BYTES_MIN`].
+const CROWDED_STEP_BYTES_MIN: u64 = 16 << 10;
 /// How long a measurement is valid while writers wait, and how often the allocator's statistics are read near the limit.
 const RECHECK_US: u64 = 1_000;
 const INSPECTION_US: u64 = 5_000;
@@ -239,7 +241,24 @@ impl Node {
 
     /// Returns whether the process has room for `bytes` more right now.
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        bytes <= self.levels().unreserved() || self.reserve_memory(bytes).is_some()
+        !self.needs_reservation(bytes) || self.reserve_memory(bytes).is_some()
+    }
+
+    /// Returns whether a request must reserve `bytes`.
+    pub(crate) fn needs_reservation(&self, bytes: usize) -> bool {
+        bytes > self.levels().unreserved() || self.is_crowded(bytes)
+    }
+
+    /// Returns whether there are so many event loops that the process could not hold `bytes` for each of them.
+    pub(crate) fn is_crowded(&self, bytes: usize) -> bool {
+        let total_bytes = (bytes as u64).saturating_mul(self.loop_count());
+        self.loop_count() > MARGIN_LOOPS
+            && total_bytes > self.levels().unit()
+            && total_bytes > self.free_bytes() as u64
+    }
+
+    pub(super) fn loop_count(&self) -> u64 {
+        self.connections().loops().mailboxes().len() as u64
     }
 
     /// Returns the memory of the process once all that it has allocated is resident.
@@ -379,16 +398,13 @@ impl Node {
         }
         let kernel_bytes = self.measure_kernel(levels, now_us);
         let mut resident_bytes = usage::anonymous_bytes() + kernel_bytes;
-        if resident_bytes > levels.reclaim()
+        // Only recent statistics of the allocator correct the error of the kernel.
+        if resident_bytes + base::host::anonymous_error_bytes() > levels.reclaim()
             && now_us >= process.inspected_us.load(Relaxed) + INSPECTION_US
         {
             process.inspected_us.store(now_us, Relaxed);
             estimate.confirm();
-            if usage::dirty_bytes() >= levels.unit() / 4 {
-                usage::purge();
-                resident_bytes = usage::anonymous_bytes() + kernel_bytes;
-            }
-            self.memory().defrag().consider(levels, resident_bytes, self.data().is_loading());
+            resident_bytes = self.reclaim(levels, resident_bytes, kernel_bytes);
         }
         let allocated = estimate.publish().max(0).unsigned_abs();
         process.resident_bytes.store(resident_bytes, Relaxed);
@@ -404,14 +420,39 @@ impl Node {
         }
         process.is_full.store(is_full, Relaxed);
         let is_tight = resident_bytes > levels.high();
-        process.is_tight.store(is_tight, Relaxed);
+        if !process.is_tight.swap(is_tight, Relaxed) && is_tight {
+            huge_pages::disable_near_limit();
+        }
         self.persistence().snapshot_queues().set_room_bytes(is_tight.then(|| levels.unreserved()));
         process.is_claimed.store(false, Relaxed);
-        // Many threads may allocate their step at the same time.
-        let step_bytes = levels.ceiling().saturating_sub(committed_bytes) / 32;
-        let step_bytes = step_bytes.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
-        NEXT_MEASUREMENT.set(usage::allocated_by_thread() + step_bytes);
+        NEXT_MEASUREMENT.set(
+            usage::allocated_by_thread() + step_bytes(levels, committed_bytes, self.loop_count()),
+        );
     }
+
+    /// Releases unused pages and requests defragmentation if the process is near its limit. Returns its resident memory.
+    fn reclaim(&self, levels: Levels, mut resident_bytes: u64, kernel_bytes: u64) -> u64 {
+        if base::host::anonymous_error_bytes() > 0 {
+            resident_bytes = usage::anonymous_bytes() + kernel_bytes;
+        }
+        if resident_bytes <= levels.reclaim() {
+            return resident_bytes;
+        }
+        if usage::dirty_bytes() >= levels.unit() / 4 {
+            usage::purge();
+            resident_bytes = usage::anonymous_bytes() + kernel_bytes;
+        }
+        self.memory().defrag().consider(levels, resident_bytes, self.data().is_loading());
+        resident_bytes
+    }
+}
+
+/// Returns what a thread may allocate before it measures again. All `loops` and the background threads may do so at once.
+fn step_bytes(levels: Levels, committed_bytes: u64, loops: u64) -> u64 {
+    let bytes = levels.ceiling().saturating_sub(committed_bytes) / (2 * loops).max(32);
+    let bytes_min =
+        (levels.unit() / 2 / loops.max(1)).clamp(CROWDED_STEP_BYTES_MIN, STEP_BYTES_MIN);
+    bytes.clamp(bytes_min, STEP_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -434,6 +475,34 @@ mod tests {
         mailbox.take();
         mailbox.mark_delivered();
         assert_eq!(node.check_room(true), Room::Enough);
+    }
+
+    #[test]
+    fn many_event_loops_reserve_smaller_amounts_near_the_limit() {
+        for (loops, resident_mb, unreserved_bytes) in
+            [(8, 250, 1 << 20), (64, 0, 1 << 20), (64, 250, 128 << 10)]
+        {
+            let node = Node::new(Arc::default(), &[], loops);
+            node.settings().maxmemory_process.set(256 << 20);
+            node.memory().process().resident_bytes.store(resident_mb << 20, Relaxed);
+            node.connections()
+                .loops()
+                .set((0..loops).map(|_| Arc::new(Mailbox::new(Box::new(|| ())))).collect());
+            assert!(!node.needs_reservation(unreserved_bytes), "{loops}");
+            assert!(node.needs_reservation(unreserved_bytes + 1), "{loops}");
+        }
+    }
+
+    #[test]
+    fn all_event_loops_together_cannot_pass_the_limit_between_measurements() {
+        let levels = Levels(256 << 20);
+        for loops in [1, 2, 32, 64, 128] {
+            for committed_bytes in [0, levels.high(), levels.ceiling()] {
+                let peak_bytes =
+                    committed_bytes + loops * step_bytes(levels, committed_bytes, loops);
+                assert!(peak_bytes <= levels.emergency(), "{loops} {committed_bytes}");
+            }
+        }
     }
 
     #[test]

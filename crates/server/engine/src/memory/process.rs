@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
+/// The number of event loops whose unmeasured memory fits between the levels.
+pub(super) const MARGIN_LOOPS: u64 = 8;
+
 /// The limit of the process, from which all levels derive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Levels(pub(crate) u64);

@@ -67,7 +67,24 @@ pub fn used_memory() -> u64 {
 /// the pages that the allocator held at the last call to [`used_memory`].
 pub fn anonymous_bytes() -> u64 {
     let of_allocator = || tikv_jemalloc_ctl::stats::resident::read().unwrap_or(0) as u64;
-    base::host::anonymous_bytes().unwrap_or_else(of_allocator)
+    let correct =
+        |bytes| corrected_bytes(bytes, base::host::anonymous_error_bytes(), occupied_bytes);
+    base::host::anonymous_bytes().map_or_else(of_allocator, correct)
+}
+
+/// Raises what the kernel has `reported` by up to its `error`, as far as allocations account for that. Adding the entire error
+/// would take an eighth from a cache of 256 MB on 64 CPUs.
+fn corrected_bytes(reported: u64, error: u64, occupied: impl FnOnce() -> u64) -> u64 {
+    if error == 0 { reported } else { occupied().clamp(reported, reported + error) }
+}
+
+/// Returns whether `MALLOC_CONF` makes the allocator request transparent huge pages.
+pub(super) fn requests_huge_pages() -> bool {
+    let option = |name: &[u8]| -> Option<&'static str> { name.name().read().ok() };
+    let is = |name: &[u8], value: &str| option(name).is_some_and(|found| found.starts_with(value));
+    is(b"opt.thp\0", "always")
+        || is(b"opt.metadata_thp\0", "always")
+        || is(b"opt.metadata_thp\0", "auto")
 }
 
 /// Returns the bytes of the unused pages that the allocator retains, as of the last call to [`used_memory`].
@@ -198,11 +215,16 @@ impl MemoryUsage {
     pub(crate) fn host_limit_bytes(&self) -> u64 {
         let now_us = base::clock::monotonic_us();
         if now_us >= self.host_limit_expiry_us.load(Ordering::Acquire) {
-            let bytes = base::host::memory_limit_bytes().unwrap_or(u64::MAX);
-            self.host_limit_bytes.store(bytes, Ordering::Relaxed);
+            self.record_host_limit(base::host::memory_limit_bytes());
             self.host_limit_expiry_us.store(now_us + HOST_LIMIT_US, Ordering::Release);
         }
         self.host_limit_bytes.load(Ordering::Relaxed)
+    }
+
+    /// A limit that cannot be read, as when no descriptor is free, retains its last value.
+    fn record_host_limit(&self, bytes: Option<u64>) {
+        let last = Some(self.host_limit_bytes.load(Ordering::Relaxed)).filter(|&last| last > 0);
+        self.host_limit_bytes.store(bytes.or(last).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Returns the memory that is exempt from `maxmemory` for running requests and unread replies.
@@ -278,5 +300,23 @@ mod tests {
         drop(held);
         assert!(memory.publish() - before < 1 << 16);
         assert!(used_memory() > 0);
+    }
+
+    #[test]
+    fn an_unreadable_limit_retains_its_last_value() {
+        let memory = MemoryUsage::default();
+        for (read, expected) in [(None, u64::MAX), (Some(7), 7), (None, 7), (Some(9), 9)] {
+            memory.record_host_limit(read);
+            assert_eq!(memory.host_limit_bytes.load(Ordering::Relaxed), expected);
+        }
+    }
+
+    #[test]
+    fn allocations_correct_resident_memory_within_the_error_of_the_kernel() {
+        for (error, occupied, expected) in
+            [(0, 150, 100), (20, 90, 100), (20, 110, 110), (20, 150, 120)]
+        {
+            assert_eq!(corrected_bytes(100, error, || occupied), expected, "{error} {occupied}");
+        }
     }
 }

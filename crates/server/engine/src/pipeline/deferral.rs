@@ -130,7 +130,7 @@ impl Worker<'_> {
 
     /// Reserves `bytes`. Returns `None` if the caller must park the request.
     pub(super) fn reserve_or_defer(&mut self, bytes: usize) -> Option<Uncounted> {
-        if bytes <= self.node.levels().unreserved() || !self.defers {
+        if !self.node.needs_reservation(bytes) || !self.defers {
             return Some(Uncounted::new(self.node, 0));
         }
         let reservation = self.node.try_reserve(bytes);

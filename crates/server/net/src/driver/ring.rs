@@ -28,17 +28,18 @@ use crate::connection::Connection;
 use crate::output_queue::Chunk;
 use buffers::Buffers;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
-use io_uring::{IoUring, cqueue, opcode, squeue};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 use slot_state::{CANCEL, LINKS, POLL, RECEIVE, SEND, SlotState, WAKE, decode_tag, encode_tag};
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
-/// The size of the submission queue.
-const SUBMISSIONS: u32 = 1024;
-/// The size of the completion queue.
-const COMPLETIONS: u32 = 8192;
+/// The sizes of the submission and completion queues per receive buffer. With all buffers, they take 350 KB in the kernel.
+const SUBMISSIONS_PER_BUFFER: u32 = 4;
+const COMPLETIONS_PER_BUFFER: u32 = 32;
+/// The queues are sized for at least this many buffers.
+const QUEUE_BUFFERS_MIN: u32 = 32;
 /// The maximum number of attempts to add a request to the submission queue.
 const PUSHES_MAX: usize = 1000;
 /// The maximum number of waits for a connection's pending requests during `release`, before their bytes are abandoned.
@@ -82,6 +83,8 @@ pub(crate) struct Ring {
     /// The number of sends queued since the last submission, or `None` if the kernel does not support a minimum wait
     /// time.
     queued_sends: Option<usize>,
+    /// Keeps the wait for clients from counting as I/O wait of the host, which requires Linux 6.15.
+    wait_flags: EnterFlags,
     sends: Vec<Option<PendingSend>>,
     free_sends: Vec<usize>,
     /// Events not yet returned to the event loop, each with the generation of its connection.
@@ -97,15 +100,19 @@ impl fmt::Debug for Ring {
 }
 
 impl Ring {
-    /// Creates a ring for the calling thread.
-    pub(crate) fn open() -> io::Result<Ring> {
+    /// Creates a ring for the calling thread, whose receive buffers take about `buffer_bytes_max` at most.
+    pub(crate) fn open(buffer_bytes_max: u64) -> io::Result<Ring> {
+        let count = buffers::count_within(buffer_bytes_max);
+        let scale = u32::from(count).next_power_of_two().max(QUEUE_BUFFERS_MIN);
         let io = IoUring::builder()
             .setup_single_issuer()
             .setup_coop_taskrun()
             .setup_defer_taskrun()
-            .setup_cqsize(COMPLETIONS)
-            .build(SUBMISSIONS)?;
-        let buffers = Buffers::register(&io)?;
+            .setup_cqsize(scale * COMPLETIONS_PER_BUFFER)
+            .build(scale * SUBMISSIONS_PER_BUFFER)?;
+        let buffers = Buffers::register(&io, count)?;
+        let mut wait_flags = EnterFlags::empty();
+        wait_flags.set(EnterFlags::NO_IOWAIT, io.params().is_feature_no_iowait());
         let queued_sends = io.params().is_feature_min_timeout().then_some(0);
         Ok(Ring {
             io,
@@ -117,6 +124,7 @@ impl Ring {
             wake: -1,
             links: (-1, false),
             queued_sends,
+            wait_flags,
             sends: Vec::new(),
             free_sends: Vec::new(),
             events: VecDeque::new(),
@@ -343,7 +351,7 @@ impl Driver for Ring {
             arguments = arguments.min_wait_usec(SEND_WAIT_US);
         }
         let wanted = if waits { 1 + queued_sends } else { 1 };
-        match self.io.submitter().submit_with_args(wanted, &arguments) {
+        match self.io.submitter().submit_with_args_and_flags(wanted, &arguments, self.wait_flags) {
             Ok(_) => {}
             Err(error) if is_transient(&error) => {}
             Err(error) => return Err(error),

@@ -200,7 +200,7 @@ impl LoopThreads {
     }
 
     fn open_driver(&self, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {
-        let mut driver = driver::open(self.node.settings(), logs_fallback)?;
+        let mut driver = driver::open(&self.node, logs_fallback)?;
         driver.watch_wake(self.home.handle().wake.as_fd())?;
         Ok(driver)
     }

@@ -9,9 +9,9 @@ use std::thread;
 /// Maximum number of event loops.
 const LOOPS_MAX: usize = 128;
 
-/// Applies `maxclients`, the CPU lists and `jemalloc-bg-thread`.
-pub(super) fn apply(settings: &Settings) {
-    lower_maxclients(settings, descriptors::of_server(settings).clients);
+/// Applies `maxclients`, the CPU lists and `jemalloc-bg-thread` for a server with `loops` event loops.
+pub(super) fn apply(settings: &Settings, loops: usize) {
+    lower_maxclients(settings, descriptors::of_server(settings, loops).clients);
     check_syscall_filter(settings);
     purge_in_background(settings);
 }

@@ -53,13 +53,14 @@ pub(crate) fn configure_embedded(
     // The path must be absolute, because CONFIG SET dir changes the working directory.
     let dir = std::env::current_dir().map_err(StartError::Directory)?;
     let options = Options::embedded(&dir, port, ready.loaded.sentinel.clone());
+    let loops = super::process_settings::loop_count(settings, ready.loaded.has_io_threads);
     Ok(Some(Options {
         supervised_by: ready.supervisor.name(),
         renamed: embedded_renames(&ready.loaded.renamed),
         tls: Arc::clone(tls.shared_config()),
         fence: Some(Arc::clone(fence)),
         keeps_lease,
-        ..embedded_options(settings, accounts, options)
+        ..embedded_options(settings, loops, accounts, options)
     }))
 }
 
@@ -70,15 +71,16 @@ fn embedded_renames(renamed: &[(Vec<u8>, Vec<u8>)]) -> Vec<(Vec<u8>, Vec<u8>)> {
     renamed.iter().filter(is_shutdown).cloned().collect()
 }
 
-/// Derives the options of the embedded sentinel from the server's settings.
+/// Derives the options of the embedded sentinel from the server's settings and its number of event loops.
 fn embedded_options(
     settings: &Arc<Settings>,
+    loops: usize,
     accounts: &Arc<Accounts>,
     options: Options,
 ) -> Options {
     let password = settings.sentinel_requirepass.get().to_vec();
     let server = ServerUsers { accounts: Arc::clone(accounts), settings: Arc::clone(settings) };
-    let shares = descriptors::of_server(settings);
+    let shares = descriptors::of_server(settings, loops);
     Options {
         clients_max: count(SENTINEL_CLIENTS),
         descriptors: count(shares.sentinel),
@@ -279,7 +281,7 @@ mod tests {
             )
             .unwrap();
             let options = Options::embedded(Path::new("."), 0, sentinel::Config::default());
-            let options = embedded_options(&settings, &accounts, options);
+            let options = embedded_options(&settings, 1, &accounts, options);
             assert_eq!(options.refuses(elsewhere), refuses, "{text}");
             assert!(!options.refuses(here), "{text}");
         }

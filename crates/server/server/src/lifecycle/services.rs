@@ -42,6 +42,7 @@ pub(crate) struct ServerServices {
     pub(crate) file_locks: FileLocks,
     pub(crate) tls: Arc<Tls>,
     pub(crate) first_loop: Option<Arc<LoopHandle>>,
+    pub(crate) loop_count: usize,
 }
 
 impl ProcessService for ServerServices {
@@ -101,7 +102,7 @@ impl ProcessService for ServerServices {
             }
             ServerAction::Files => self.file_locks.update(settings)?,
             ServerAction::Clients => {
-                let limit = crate::descriptors::of_server(settings).clients;
+                let limit = crate::descriptors::of_server(settings, self.loop_count).clients;
                 if limit < settings.maxclients.count() {
                     return Err(SettingRefused::Clients(limit));
                 }

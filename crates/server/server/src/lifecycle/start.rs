@@ -75,6 +75,8 @@ pub(crate) fn run(ready: &PreparedConfig) -> i32 {
 
 fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
     let settings = &ready.settings;
+    let count = process_settings::loop_count(settings, ready.loaded.has_io_threads);
+    engine::memory::huge_pages::configure(settings, count);
     let Preflight { tls, encrypted, accounts, fence, sentinel } = Preflight::run(ready)?;
     let disk: Arc<dyn Disk> = Arc::new(encrypted.clone());
     // The ports are reserved now, but clients cannot connect until this node's role is determined.
@@ -85,8 +87,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
     let sentinel = sentinel.map(sentinel::start).transpose()?;
     tracing::info!("Server initialized");
     let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls, &disk)?;
-    process_settings::apply(settings);
-    let count = process_settings::loop_count(settings, ready.loaded.has_io_threads);
+    process_settings::apply(settings, count);
     let node = make_node(ready, count, &identity, &tls, fence, accounts, &disk);
     super::tier::start(&node)?;
     if cluster.is_some() {
@@ -174,6 +175,7 @@ fn set_services(
         stops: Arc::clone(&running.stops),
         settings: Arc::clone(settings),
         first_loop: running.loops.first().cloned(),
+        loop_count: running.loops.len(),
     }));
 }
 

@@ -23,8 +23,10 @@ use std::io;
 use std::ptr;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// The number of buffers per event loop. Must be a power of two.
+/// The maximum number of buffers per event loop. Must be a power of two.
 const BUFFERS: u16 = 256;
+/// The minimum number. With fewer buffers, more receives have to be repeated in the next iteration.
+const BUFFERS_MIN: u16 = 8;
 /// The size of a buffer. It is not a power of two, because small requests use only the start of each buffer, and those
 /// would all map to the same few cache sets.
 const BUFFER_BYTES: usize = (8 << 10) + 64;
@@ -47,6 +49,11 @@ pub(super) struct Buffers {
     is_withdrawn: bool,
 }
 
+/// Returns the number of buffers for a ring that should use at most `bytes_max`.
+pub(super) fn count_within(bytes_max: u64) -> u16 {
+    u16::try_from(bytes_max / BUFFER_BYTES as u64).unwrap_or(BUFFERS).clamp(BUFFERS_MIN, BUFFERS)
+}
+
 impl Drop for Buffers {
     fn drop(&mut self) {
         if self.is_withdrawn {
@@ -57,8 +64,8 @@ impl Drop for Buffers {
 
 #[allow(unsafe_code, reason = "memory that the kernel writes to")]
 impl Buffers {
-    /// Allocates the buffers and registers them with `ring`.
-    pub(super) fn register(ring: &IoUring) -> io::Result<Buffers> {
+    /// Allocates the buffers and registers `count` of them with `ring`. The others never become resident.
+    pub(super) fn register(ring: &IoUring, count: u16) -> io::Result<Buffers> {
         let access = ProtFlags::READ | ProtFlags::WRITE;
         let entries: *mut BufRingEntry = match UNUSED.take() {
             Some(entries) => entries,
@@ -73,7 +80,7 @@ impl Buffers {
         unsafe {
             ring.submitter().register_buf_ring_with_flags(entries as u64, BUFFERS, GROUP, 0)?;
         }
-        (0..BUFFERS).for_each(|buffer| buffers.recycle(buffer));
+        (0..count.min(BUFFERS)).for_each(|buffer| buffers.recycle(buffer));
         Ok(buffers)
     }
 

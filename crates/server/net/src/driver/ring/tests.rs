@@ -13,8 +13,14 @@ use std::os::unix::net::UnixStream;
 
 /// Opens a ring. Where `io_uring` is forbidden, the tests pass trivially, or fail with `CI=true`.
 fn open() -> Option<Ring> {
+    open_within(u64::MAX)
+}
+
+fn open_within(buffer_bytes_max: u64) -> Option<Ring> {
     let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
-    Ring::open().inspect_err(|error| assert!(!is_ci, "io_uring is unavailable: {error}")).ok()
+    Ring::open(buffer_bytes_max)
+        .inspect_err(|error| assert!(!is_ci, "io_uring is unavailable: {error}"))
+        .ok()
 }
 
 /// Returns a ring with one connection in slot 3, and its peer, or `None` if `io_uring` is forbidden.
@@ -177,5 +183,26 @@ fn an_address_is_free_once_its_listener_is_dropped() {
         ring.listen(0, fd).unwrap();
         ring.wait(1).unwrap();
         assert!(ring.stop_listening(0, fd));
+    }
+}
+
+#[test]
+fn the_smallest_ring_serves_more_connections_than_it_has_buffers_or_entries() {
+    let Some(mut ring) = open_within(0) else { return };
+    let count = ring.io.params().sq_entries() as usize + 20;
+    assert!(count < 200, "{count}");
+    let pairs: Vec<_> = (0..count).map(|_| UnixStream::pair().unwrap()).collect();
+    for (slot, (local, remote)) in pairs.iter().enumerate() {
+        ring.add(slot, local.as_fd(), false).unwrap();
+        (&mut &*remote).write_all(&slot.to_string().into_bytes()).unwrap();
+    }
+    let mut waiting: std::collections::BTreeSet<usize> = (0..count).collect();
+    while !waiting.is_empty() {
+        let Some(Event::Received { slot, buffer, len }) = event(&mut ring) else {
+            panic!("{waiting:?}")
+        };
+        assert_eq!(ring.bytes(buffer, len), slot.to_string().as_bytes());
+        assert!(buffer < 8 && waiting.remove(&slot), "{buffer} {slot}");
+        ring.recycle(buffer);
     }
 }
