@@ -3,7 +3,7 @@
 use crate::support::active_active::{
     UNREACHABLE, expect, run, run_all, start, synchronize_fully, wait_for,
 };
-use crate::support::server::Server;
+use crate::support::server::{Server, wait_until};
 
 /// Returns the primary and the replica of region a, and region b, which have a session and 5 jobs.
 fn start_group_and_peer() -> [Server; 3] {
@@ -21,12 +21,12 @@ fn start_group_and_peer() -> [Server; 3] {
 /// Writes in `other` until the former primary has confirmed writes for longer than records are normally retained.
 fn confirm_with_former_primary(other: &Server) {
     run(other, "set timer 1 px 4000");
-    while run(other, "exists timer") == "1" {
+    let has_elapsed = || {
         run(other, "incr visits");
         expect(other, "region wait 1 0", "1");
-        // No write follows, so this waits for its timeout.
-        expect(other, "region wait 2 50", "1");
-    }
+        run(other, "exists timer") == "0"
+    };
+    wait_until(has_elapsed, || "the timer has not expired".to_owned());
 }
 
 fn check_deletions(servers: [&Server; 2]) {
