@@ -373,7 +373,8 @@ impl Parser {
     }
 
     /// Reads `remaining` arguments from `at`, adding them to `out`.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "it runs for every request")]
+    #[inline(always)]
     fn arguments(
         &mut self,
         buffer: &[u8],

@@ -203,7 +203,8 @@ impl<B> Table<B> {
 
     /// Returns the cache lines that an operation on `hash` needs after the stage `fetched`, and the next stage. Reads
     /// the lines of the previous stage, which should be in the cache by now.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "each caller has a constant stage")]
+    #[inline(always)]
     pub fn next_lines(&self, hash: u64, fetched: PrefetchStage) -> Option<(Lines, PrefetchStage)> {
         if self.buckets == 0 {
             return None;

@@ -295,7 +295,8 @@ pub enum Verdict {
 
 /// Evaluates the active checks that apply to the command. `own` holds the checks that are active only for the calling
 /// thread. `only` is the single slot of all the command's keys, if known. Costs one branch if no check applies.
-#[inline]
+#[allow(clippy::inline_always, reason = "it runs for every request")]
+#[inline(always)]
 pub fn check(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
     let active = (case.node.active_gates() | own) & case.command.gates.0;
     if active == 0 && case.session.is_in_default_state() {

@@ -134,7 +134,8 @@ impl Shard {
     }
 
     /// Returns the cache lines that a lookup of `hash` needs after the stage `fetched`, and the next stage.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "each caller has a constant stage")]
+    #[inline(always)]
     pub fn next_lines(
         &self,
         db: DbId,

@@ -47,7 +47,8 @@ pub struct PendingRequest {
 
 impl PendingRequest {
     /// Returns the cache lines to prefetch after the stage `fetched`. Skips a locked shard.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "each caller has a constant stage")]
+    #[inline(always)]
     fn next_lines(&self, fetched: PrefetchStage, keyspace: &Keyspace) -> Option<Lines> {
         let location = self.prepared.location;
         let next = keyspace.try_lock(location.shard())?.next_lines(self.db, location.hash, fetched);

@@ -279,7 +279,8 @@ impl Call<'_, '_> {
     }
 
     /// Performs the effects of the commands and serves the clients that they unblock.
-    #[inline]
+    #[allow(clippy::inline_always, reason = "it runs for every request")]
+    #[inline(always)]
     pub(super) fn finish(&mut self) {
         if self.worker.is_script_abandoned {
             return self.worker.discard_effects();

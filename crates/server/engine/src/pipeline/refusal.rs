@@ -96,25 +96,37 @@ impl Worker<'_> {
 }
 
 /// Returns the request's command if it exists and the arity matches.
-#[inline]
+#[allow(clippy::inline_always, reason = "it runs for every request")]
+#[inline(always)]
 pub(super) fn admissible(
     prepared: &PreparedRequest,
     request: Request<'_>,
 ) -> Result<&'static CommandEntry, CommandError> {
     let Some(command) = prepared.command else { return Err(unknown(request)) };
     if !command.subcommands.is_empty() && request.len() >= 2 {
-        let word: Vec<u8> = request.argument(1).iter().copied().take(QUOTED_BYTES_MAX).collect();
-        return Err(CommandError::UnknownSubcommand(
-            String::from_utf8_lossy(&word).into_owned(),
-            command.full_name.to_ascii_uppercase(),
-        ));
+        return Err(unknown_subcommand(command, request));
     }
     if !command.fits(request.len()) {
-        return Err(CommandError::Arity(command.full_name.clone()));
+        return Err(wrong_arity(command));
     }
     Ok(command)
 }
 
+#[cold]
+fn unknown_subcommand(container: &CommandEntry, request: Request<'_>) -> CommandError {
+    let word: Vec<u8> = request.argument(1).iter().copied().take(QUOTED_BYTES_MAX).collect();
+    CommandError::UnknownSubcommand(
+        String::from_utf8_lossy(&word).into_owned(),
+        container.full_name.to_ascii_uppercase(),
+    )
+}
+
+#[cold]
+fn wrong_arity(command: &CommandEntry) -> CommandError {
+    CommandError::Arity(command.full_name.clone())
+}
+
+#[cold]
 fn unknown(request: Request<'_>) -> CommandError {
     let shown = |word: &[u8]| {
         String::from_utf8_lossy(&word[..word.len().min(QUOTED_BYTES_MAX)]).into_owned()

@@ -292,7 +292,11 @@ impl LoopState<'_> {
             return self.park(batch, at);
         }
         connection.parse_held = false;
-        self.after(slot, &outcome);
+        if matches!(outcome, Outcome::Done) && is_unremarkable(connection) {
+            self.mark_dirty(slot);
+        } else {
+            self.after(slot, &outcome);
+        }
         if subscribes && self.mailbox().has_mail() {
             // Messages that the client sent to itself precede its next reply.
             self.reply_at = caches.then_some((slot, reply_at));
@@ -372,6 +376,14 @@ impl LoopState<'_> {
             self.account_unread(slot);
         }
     }
+}
+
+/// Returns whether [`LoopState::after`] would only schedule the reply of a command that is done.
+#[inline]
+fn is_unremarkable(connection: &Connection) -> bool {
+    !connection.has_much_output()
+        && connection.output.len() <= ITERATION_OUTPUT_BYTES
+        && !connection.session.info.is_ending()
 }
 
 /// Returns whether `pending` is still the next request of its connection. A connection that was suspended, even briefly,
