@@ -2,6 +2,9 @@
 //!
 //! Each writer accumulates its increments of an element in a run. An assignment or removal subtracts the part of each run
 //! that it has observed, so a concurrent increment survives.
+//!
+//! A run that has ended outlives its element, because an increment that is still on its way carries the whole run. It is normally
+//! dropped once it is stable. While some region is absent, nothing becomes stable, so its writer [releases](release) it instead.
 
 use crate::codec_of_fields;
 use crate::stamp::Stamp;
@@ -53,6 +56,11 @@ impl Run {
         self.added.count > self.removed.count
     }
 
+    /// Returns whether the run belongs to `writer`, and no longer counts.
+    pub(crate) fn is_ended_run_of(&self, writer: u32) -> bool {
+        !self.is_live() && self.first.writer == writer
+    }
+
     /// Returns the last increment of a live run.
     pub fn last(&self) -> Stamp {
         Stamp { time: self.changed, ..self.first }
@@ -96,7 +104,12 @@ pub(crate) fn apply_reset(runs: &mut Runs, ended: &[Run], stamp: Stamp) {
     for run in ended {
         unite(runs, run);
     }
-    runs.retain(|run| run.is_live() || run.first.writer != stamp.writer);
+    release(runs, stamp.writer);
+}
+
+/// Drops the ended runs of `writer`, which knows that they have ended, and whose earlier increments have all been applied.
+pub(crate) fn release(runs: &mut Runs, writer: u32) {
+    runs.retain(|run| !run.is_ended_run_of(writer));
 }
 
 /// Unites `run` with `runs`. Of the ended runs of a writer, only its last one is retained.

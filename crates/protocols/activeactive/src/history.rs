@@ -28,6 +28,8 @@ pub(crate) const NAMES_MAX: usize = 16;
 const AGE_US_MAX: u64 = 5_000_000;
 /// The number of commands that any history may have.
 const COMMANDS_MIN: usize = 8;
+/// The number of elements that a pass over a key visits in the time of one search.
+const SEARCH_COST: usize = 8;
 
 /// The assignments of one command.
 #[derive(Clone, Copy, Debug)]
@@ -79,12 +81,24 @@ impl Expansion {
 
     /// Calls `visit` with the record of each element of `key` that has one.
     pub fn each_record(&self, key: &dyn Key, visit: &mut dyn FnMut(&Name, &[u8])) {
-        for (name, stamp) in &self.0 {
-            if key.read(name, &mut |_| {}) {
+        if self.0.len() > NAMES_MAX.max(key.size() / SEARCH_COST) {
+            key.each_element(&mut |name, _| {
+                if let Some(stamp) = self.0.get(name) {
+                    visit(name, &record_of(*stamp, None));
+                }
+            });
+        } else {
+            for (name, stamp) in self.0.iter().filter(|(name, _)| key.read(name, &mut |_| {})) {
                 visit(name, &record_of(*stamp, None));
-            } else if name.tag() == Tag::Expiry && key.kind().is_some() {
-                visit(name, &record_of(*stamp, Some(NEVER)));
             }
+        }
+        // An assigned expiry that is absent was removed explicitly.
+        let expiry = Tag::Expiry.name();
+        if let Some(stamp) = self.0.get(&expiry)
+            && key.kind().is_some()
+            && !key.read(&expiry, &mut |_| {})
+        {
+            visit(&expiry, &record_of(*stamp, Some(NEVER)));
         }
     }
 }

@@ -4,7 +4,11 @@
 //! sender:    Offer        Frame  Frame  Frame ...        (pipelined)
 //! receiver:        Plan          OK     OK     OK ...    (an error ends the session)
 //! ```
+//!
+//! Entries that are too large for one frame are sent in parts, followed by a frame without entries. The link is acknowledged
+//! meanwhile, however slow it is, and its buffers hold no further copies of a large key.
 
+use crate::codec::{Codec, Malformed};
 use crate::codec_of_fields;
 use crate::marks::Marks;
 use crate::slot_map::SlotMap;
@@ -78,6 +82,24 @@ pub struct Frame {
     pub entries: Vec<u8>,
     /// The report, which follows the entries.
     pub report: Option<Report>,
+    /// Set if `entries` is a part of that many bytes.
+    pub part_of: PartOf,
 }
 
-codec_of_fields!(Frame { session, sequence, clock, marks, is_full_sync, entries, report });
+codec_of_fields!(Frame { session, sequence, clock, marks, is_full_sync, entries, report, part_of });
+
+/// The size of the entries that a frame has a part of. Nothing is encoded for a whole frame, as in protocol version 2.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PartOf(pub Option<u64>);
+
+impl Codec for PartOf {
+    fn put(&self, out: &mut Vec<u8>) {
+        if let Some(bytes) = self.0 {
+            bytes.put(out);
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Result<PartOf, Malformed> {
+        (!input.is_empty()).then(|| u64::take(input)).transpose().map(PartOf)
+    }
+}

@@ -178,6 +178,9 @@ pub enum Change<'a> {
     ObservedExpiry(&'a [u8]),
     /// Removes all elements of all keys in the operation's slot and database. The operation has an empty key.
     Flush,
+    /// [Releases](crate::Write::Release) the ended runs of this element. The change itself has the name [`Tag::JsonRoot`], whose
+    /// changes protocol version 2 ignores.
+    Release(Name),
 }
 
 impl<'a> Change<'a> {
@@ -222,12 +225,9 @@ impl<'a> Change<'a> {
                 put_optional(out, *value);
             }
             Change::Request => out.push(6),
-            // Protocol version 2 ignores the proposal of an expiry.
-            Change::ObservedExpiry(at) => {
-                (4_u8, ((Quality::Incomplete, 0_u32), 0_u64)).put(out);
-                put_optional(out, Some(at));
-            }
+            Change::ObservedExpiry(at) => put_extension(at, out),
             Change::Flush => out.push(7),
+            Change::Release(element) => put_extension(element.as_bytes(), out),
         }
     }
 
@@ -247,9 +247,9 @@ impl<'a> Change<'a> {
                 after: take_bytes(input)?,
             },
             3 => Change::Edit(Box::new(Codec::take(input)?)),
-            4 if tag.is_expiry() => {
-                <(Rank, u64)>::take(input)?;
-                Change::ObservedExpiry(take_optional(input)?.ok_or(Malformed)?)
+            4 if tag.is_expiry() => Change::ObservedExpiry(take_extension(input)?),
+            4 if tag == Tag::JsonRoot => {
+                Change::Release(Name::parse(take_extension(input)?).ok_or(Malformed)?)
             }
             4 => Change::Proposal {
                 rank: Codec::take(input)?,
@@ -262,6 +262,18 @@ impl<'a> Change<'a> {
             _ => return Err(Malformed),
         })
     }
+}
+
+/// Appends a change that protocol version 2 does not know, as a proposal of `value`. That version ignores the proposals for
+/// the elements that have such changes.
+fn put_extension(value: &[u8], out: &mut Vec<u8>) {
+    (4_u8, ((Quality::Incomplete, 0_u32), 0_u64)).put(out);
+    put_optional(out, Some(value));
+}
+
+fn take_extension<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
+    <(Rank, u64)>::take(input)?;
+    take_optional(input)?.ok_or(Malformed)
 }
 
 /// The change of an element.

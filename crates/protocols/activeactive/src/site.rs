@@ -63,10 +63,14 @@ pub struct Site {
     pub limits: Space,
     /// The number of entries after which no further transaction is applied under the same locks.
     pub batch_entries: usize,
+    /// The size of the parts in which larger entries are sent.
+    pub part_bytes: usize,
     /// Clients are served although a full sync has not finished, so those of the replicas may be too.
     pub serves_partial_data: bool,
     /// The monotonic time at which the site was created.
     started_us: u64,
+    /// The monotonic time at which the stable time of all slots has last advanced, or had no reason to.
+    confirmed_at_us: u64,
     /// The state of the slots that this node serves.
     progress: SlotMap<Option<Progress>>,
     /// An older time of the latest write, a newer one, and the monotonic time at which that was sampled.
@@ -113,8 +117,10 @@ impl Site {
             members: 0,
             limits: Space { memory: u64::MAX, disk: 0 },
             batch_entries: 16,
+            part_bytes: outbound::PART_BYTES,
             serves_partial_data: false,
             started_us: now.monotonic_us,
+            confirmed_at_us: now.monotonic_us,
             samples: (0, 0, 0),
             outbound: BTreeMap::new(),
             gaps: BTreeMap::new(),
@@ -162,7 +168,13 @@ impl Site {
         if has_confirmed {
             update.members = self.journal.member_changes(&self.names);
         }
-        self.set_progress(store, advanced, update)
+        let (before, _) = self.journal.status();
+        self.set_progress(store, advanced, update)?;
+        let (stable, _) = self.journal.status();
+        if stable > before || stable >= self.samples.0 {
+            self.confirmed_at_us = now.monotonic_us;
+        }
+        Ok(())
     }
 
     /// Frees the confirmed part of the backlog, and moves the rest to disk if necessary. Returns whether it had to drop
@@ -198,6 +210,13 @@ impl Site {
     /// Returns the time up to which `peer` has acknowledged the local writes of all slots.
     pub fn acknowledged(&self, peer: usize) -> u64 {
         self.progress.present().map(|own| own.acknowledged[peer]).min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the memory of the entries that are being sent or received in parts.
+    pub fn parts_bytes(&self) -> u64 {
+        let sent = self.outbound.values().map(Outbound::divided_bytes);
+        let received = self.inbound.values().map(|session| session.parts.capacity());
+        sent.chain(received).sum::<usize>() as u64
     }
 
     /// Returns the slots of the site.

@@ -8,6 +8,9 @@ use crate::operation::{KeyId, OwnedKeyId};
 use crate::stamp::Stamp;
 use crate::write::Write;
 
+/// The number of elements of a large key that are decoded and stored at a time.
+pub(crate) const STORED_ELEMENTS_MAX: usize = 1_024;
+
 /// An element and its value, or `None` if it is removed.
 pub type NewValue<'a> = (Name, Option<&'a [u8]>);
 

@@ -36,6 +36,8 @@ pub enum Write {
     /// The value is absent, although other regions may have one that their edits have created or retained. For an expiry,
     /// its key or member has [lapsed](crate::key), and the writes that follow remove it.
     Request,
+    /// The value is unchanged, and the writer will not extend those of its [runs](crate::counter) that have ended.
+    Release,
 }
 
 impl Codec for Write {
@@ -57,6 +59,7 @@ impl Codec for Write {
             Write::ProposeValue => out.push(7),
             Write::Set => out.push(8),
             Write::Request => out.push(9),
+            Write::Release => out.push(10),
         }
     }
 
@@ -72,6 +75,7 @@ impl Codec for Write {
             7 => Write::ProposeValue,
             8 => Write::Set,
             9 => Write::Request,
+            10 => Write::Release,
             _ => return Err(Malformed),
         })
     }

@@ -9,6 +9,7 @@ mod definitions;
 mod eviction;
 mod failovers;
 mod keydb;
+mod large_keys;
 mod random_conflicts;
 mod refusals;
 mod restarts;
@@ -133,33 +134,6 @@ fn a_flush_removes_what_its_region_has_seen_and_outlasts_a_failover() {
         expect(server, "hkeys hash", "new");
         assert!(run(server, "info keyspace").contains("db1:keys=1,"));
         assert_eq!(server.info("region_full_syncs"), 0);
-    }
-}
-
-#[test]
-fn large_keys_are_renamed_and_deleted_next_to_concurrent_writes() {
-    let servers = regions(2);
-    let replica = start("b", &["--replicaof", "127.0.0.1", &servers[1].port.to_string()]);
-    let fill = "for i = 1, 3000 do redis.call('rpush', 'list', i) redis.call('xadd', 'stream', i, 'f', i) \
-        redis.call('hset', 'hash', i, i) redis.call('zincrby', 'scores', i, i) end";
-    servers[0].connect().call(&["eval", fill, "0"]);
-    synchronize_fully(&servers);
-    partition(&servers);
-    run_all(
-        &servers[0],
-        "rename list list2; rename stream stream2; copy hash hash2; unlink scores",
-    );
-    run_all(&servers[1], "rpush list b; hset hash2 own 1; zincrby scores 1 7");
-    synchronize_fully(&servers);
-    wait_for(&replica, "debug digest", &run(&servers[0], "debug digest"));
-    for (line, expected) in [
-        ("lrange list 0 -1", "b"),
-        ("lrange list2 1023 1025", "1024 1025 1026"),
-        ("xrange stream2 3000 +", "3000-0 f 3000"),
-        ("hlen hash2", "3001"),
-        ("zrange scores 0 -1 withscores", "7 1"),
-    ] {
-        expect(&servers[1], line, expected);
     }
 }
 

@@ -298,6 +298,12 @@ impl<'n> Driver<'n> {
         self.cannot_evict && self.store.worker.is_full_for_listener()
     }
 
+    /// Exempts the parts of large entries from `maxmemory`, like any request that has not run yet.
+    fn publish_parts(&self) {
+        let bytes = self.site.as_ref().map_or(0, Site::parts_bytes);
+        self.service.parts_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Closes the connections of clients, so that none of them takes a later `REGION WAIT` for a confirmation of its earlier writes.
     fn disconnect_clients(&self) {
         tracing::warn!(
@@ -325,6 +331,7 @@ impl<'n> Driver<'n> {
     fn work(&mut self, now: Now) -> bool {
         let is_blocked = self.retry_deferred();
         let has_staged = self.apply_staged();
+        self.publish_parts();
         // While a node catches up otherwise, an eviction could delete a key that it has only in a stale version.
         if has_staged || !self.node.is_catching_up() {
             let until_us = clock::monotonic_us() + 20 * SLICE_US;

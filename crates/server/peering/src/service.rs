@@ -42,6 +42,8 @@ pub(crate) struct Service {
     pub(crate) access: PublishedAccess,
     /// Written by the `region` thread.
     pub(crate) horizon_ms: AtomicU64,
+    /// The memory of the entries that travel in parts. Written by the `region` thread.
+    pub(crate) parts_bytes: AtomicU64,
     /// A slot of this node while some link is up, and otherwise `u32::MAX`. Messages without a slot are sent as its.
     pub(crate) message_slot: AtomicU32,
     /// The remainder of this region's stream sequence numbers. It depends only on the region's own name, because
@@ -62,6 +64,7 @@ impl Service {
             term: AtomicU64::new(0),
             access: PublishedAccess::new(),
             horizon_ms: AtomicU64::new(0),
+            parts_bytes: AtomicU64::new(0),
             message_slot: AtomicU32::new(u32::MAX),
             sequence_offset: values::murmur64(region_name(node).as_bytes(), 0) % SEQUENCE_STEP,
             reads: ReadSample::new(),
@@ -159,10 +162,11 @@ impl ChangeListener for Handle {
     }
 
     fn buffered_bytes(&self) -> u64 {
-        match self.0.node.journal().space().memory {
+        let backlog_bytes = match self.0.node.journal().space().memory {
             0 => 0,
             bytes => bytes + bytes / 16 + LINK_BYTES,
-        }
+        };
+        backlog_bytes + self.0.parts_bytes.load(Ordering::Relaxed)
     }
 
     fn is_delivering(&self) -> bool {

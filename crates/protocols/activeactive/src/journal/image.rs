@@ -1,20 +1,23 @@
 //! The journal as a snapshot stores it, so that a restart or a failover loses no operation that another region needs.
 //!
-//! A backlog in memory is part of an [`Update`]. One that is partly on disk can be larger than memory, so its chunks follow the
-//! update one by one, and return to disk as they are loaded. The update declares all operations missing, and only the last
-//! field withdraws that. A backlog that cannot be read or stored entirely therefore causes a full sync, and never a gap.
+//! The backlog can be larger than memory, so it is never copied as a whole. Its chunks follow an [`Update`] one by one, and
+//! return to disk or to memory as they are loaded. The update declares all operations missing, and only the last field
+//! withdraws that. A backlog that cannot be read or stored entirely therefore causes a full sync, and never a gap.
+//! In format version 4, the update itself has the operations.
 
 use super::update::select_operations;
 use super::{Journal, Update, Versions};
-use crate::backlog::{Chunk, Position, Segment, Spool};
+use crate::backlog::{Chunk, Position, Segment, Space, Spool};
 use crate::codec::{Codec, Malformed};
 use crate::entry::entries;
 use crate::slot_map::SlotMap;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// The names of the fields of a snapshot.
 const UPDATE: &[u8] = b"redoubt-region";
-const CHUNK: &[u8] = b"redoubt-region-backlog";
+const DISK_CHUNK: &[u8] = b"redoubt-region-backlog";
+const MEMORY_CHUNK: &[u8] = b"redoubt-region-recent";
 const VERSIONS: &[u8] = b"redoubt-region-versions";
 
 /// The journal at one instant.
@@ -33,7 +36,7 @@ pub struct Image {
 impl Image {
     /// Returns whether `name` is that of one of the image's fields.
     pub fn has_field(name: &[u8]) -> bool {
-        [UPDATE, CHUNK, VERSIONS].contains(&name)
+        [UPDATE, DISK_CHUNK, MEMORY_CHUNK, VERSIONS].contains(&name)
     }
 
     /// Calls `write` with the name and the value of each field.
@@ -48,7 +51,11 @@ impl Image {
             let Some(bytes) = segment.chunk.read() else { return Ok(()) };
             operations.clear();
             select_operations(&bytes, valid, &mut operations);
-            write(CHUNK, &operations)?;
+            let name = match segment.chunk {
+                Chunk::Disk(_) => DISK_CHUNK,
+                Chunk::Memory(_) => MEMORY_CHUNK,
+            };
+            write(name, &operations)?;
         }
         self.versions.as_ref().map_or(Ok(()), |versions| write(VERSIONS, &versions.encode()))
     }
@@ -61,14 +68,21 @@ impl Image {
             // Nothing more is needed.
         } else if name == VERSIONS {
             self.versions = VecDeque::decode(&value).ok();
+        } else if name == MEMORY_CHUNK {
+            let bytes = Arc::new(value);
+            self.add_segment(Chunk::Memory(Arc::clone(&bytes)), &bytes);
         } else if let Some(spooled) = spool.write(&value) {
-            let mut segment = Segment::empty(Position::default(), Chunk::Disk(spooled));
-            entries(&value).for_each(|entry| segment.add(&entry));
-            self.segments.push((segment, SlotMap::all(true)));
+            self.add_segment(Chunk::Disk(spooled), &value);
         } else {
             self.has_gap = true;
             self.segments.clear();
         }
+    }
+
+    fn add_segment(&mut self, chunk: Chunk, bytes: &[u8]) {
+        let mut segment = Segment::empty(Position::default(), chunk);
+        entries(bytes).for_each(|entry| segment.add(&entry));
+        self.segments.push((segment, SlotMap::all(true)));
     }
 }
 
@@ -77,11 +91,15 @@ impl Journal {
     pub fn image(&self) -> Option<Image> {
         let mut state = self.state.lock();
         let all = SlotMap::all(true);
-        let mut image = Image { update: state.export(&all)?.encode(), ..Image::default() };
-        if state.backlog.space().disk > 0 {
+        let mut update = state.export_without_backlog(&all)?;
+        let mut image = Image::default();
+        if state.backlog.space() != Space::default() {
             image.segments = state.backlog.segments();
-            image.versions = Some(state.versions(&all));
+            image.versions = Some(update.versions.clone());
+            update.declare_missing();
         }
+        drop(state);
+        image.update = update.encode();
         Some(image)
     }
 

@@ -86,6 +86,11 @@ impl Codec for Update {
 }
 
 impl Update {
+    /// Declares that the backlog has none of the operations that the slots have seen.
+    pub(super) fn declare_missing(&mut self) {
+        self.versions.iter_mut().for_each(|(_, one)| one.missing = one.seen.clone());
+    }
+
     /// Returns the update that gives `slots` the same `marks` and no versions.
     pub fn reset(slots: &SlotMap<bool>, marks: Marks) -> Update {
         Update {
@@ -118,19 +123,24 @@ impl State {
         slots.slots().filter_map(unconfirmed).collect()
     }
 
-    pub(super) fn export(&mut self, slots: &SlotMap<bool>) -> Option<Update> {
-        if self.slots.is_empty() {
-            return None;
-        }
-        let mut versions = self.versions(slots);
-        let mut entries = Vec::new();
+    fn export(&mut self, slots: &SlotMap<bool>) -> Option<Update> {
+        let mut update = self.export_without_backlog(slots)?;
         match self.backlog.chunks_in_memory() {
             Some(chunks) => chunks.for_each(|(start, chunk)| {
                 let valid = self.backlog.valid_slots(start).intersection(slots);
-                select_operations(chunk, &valid, &mut entries);
+                select_operations(chunk, &valid, &mut update.entries);
             }),
-            None => versions.iter_mut().for_each(|(_, one)| one.missing = one.seen.clone()),
+            None => update.declare_missing(),
         }
+        Some(update)
+    }
+
+    /// Returns an update whose versions hold only if the backlog accompanies it.
+    pub(super) fn export_without_backlog(&mut self, slots: &SlotMap<bool>) -> Option<Update> {
+        if self.slots.is_empty() {
+            return None;
+        }
+        let versions = self.versions(slots);
         Some(Update {
             marks: self.marks.map(|marks| Some(*marks)).within(slots),
             stable: self.stable,
@@ -138,7 +148,7 @@ impl State {
             replaced: slots.clone(),
             versions,
             writers: self.writers.clone().into(),
-            entries,
+            entries: Vec::new(),
             members: self.members.clone().into_iter().collect(),
         })
     }

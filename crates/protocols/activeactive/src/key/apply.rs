@@ -80,7 +80,7 @@ pub(crate) fn apply(
 /// Applies `operation` if it needs no records of elements, and returns whether it has.
 fn apply_in_sequence(editor: &mut Editor<'_>, operation: &Operation<'_>) -> bool {
     let Some(plain) = Plain::of(editor.key, operation) else { return false };
-    if plain.apply(editor, &operation.origin) {
+    if plain.apply(editor, operation) {
         editor.key.expand_history();
         reset(editor, &operation.origin, &Tag::Expiry.name(), &Reset::default());
     }
@@ -110,6 +110,7 @@ fn apply_changes(editor: &mut Editor<'_>, operation: &Operation<'_>) {
             |expiry: &Name| name.tag() != Tag::Expiry && name.suffix() == expiry.suffix();
         match change {
             Change::Reset(_) if name.tag() == Tag::Deletions => clear(editor, origin),
+            Change::Release(element) => release(editor, origin, element),
             _ if name.tag().is_marker() => {}
             Change::Reset(_) if retained.as_ref().is_some_and(is_retained) => {}
             Change::Reset(change) => reset(editor, origin, name, change),
@@ -181,6 +182,7 @@ fn clear_all(editor: &mut Editor<'_>, operation: &Operation<'_>) -> usize {
             return 0;
         }
         counters = counters.saturating_sub(1);
+        editor.note_ended_runs(name, &element);
         remaining.extend(element.record().map(|record| (name.clone(), record)));
     }
     if survives || counters > 0 {
@@ -267,6 +269,12 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
         other => other,
     };
     editor.put(name, element, visible);
+}
+
+fn release(editor: &mut Editor<'_>, origin: &Origin, name: &Name) {
+    let mut element = editor.load(name);
+    counter::release(&mut element.runs, origin.stamp.writer);
+    editor.key.set_record(name, element.record().as_deref());
 }
 
 fn increment(

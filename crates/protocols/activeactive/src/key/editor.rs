@@ -22,6 +22,8 @@ pub(crate) struct Receiver<'a> {
     pub(crate) now_ms: u64,
     /// The time up to which every region has all writes.
     pub(crate) stable: u64,
+    /// That time has stopped advancing.
+    pub(crate) is_stalled: bool,
 }
 
 /// The result of a merge.
@@ -74,6 +76,7 @@ pub(super) struct Editor<'a> {
     expiry: Attribute,
     attributes: BTreeMap<Name, Attribute>,
     corrections: Vec<(Name, Write)>,
+    releases: Vec<(Name, Write)>,
 }
 
 impl<'a> Editor<'a> {
@@ -91,6 +94,7 @@ impl<'a> Editor<'a> {
             expiry,
             attributes: BTreeMap::new(),
             corrections: Vec::new(),
+            releases: Vec::new(),
         }
     }
 
@@ -113,7 +117,16 @@ impl<'a> Editor<'a> {
         self.show(name, visible, element.is_live());
         element.prune(self.receiver.stable);
         self.outcome.has_dispute |= element.dispute.is_some();
+        self.note_ended_runs(name, &element);
         self.key.set_record(name, element.record().as_deref());
+    }
+
+    /// Releases the local runs of `element` that another region has ended, unless they will soon be stable.
+    pub(super) fn note_ended_runs(&mut self, name: &Name, element: &Element) {
+        let Receiver { writer, is_stalled, .. } = self.receiver;
+        if is_stalled && element.runs.iter().any(|run| run.is_ended_run_of(writer)) {
+            self.releases.push((name.clone(), Write::Release));
+        }
     }
 
     /// Stores the visible value of an element, which `is_live` if a write in its record contributes to it.
@@ -210,8 +223,11 @@ impl<'a> Editor<'a> {
         if expiry.before.is_some() || expiry.after.is_some() {
             self.store_attribute(Tag::Expiry.name(), expiry);
         }
-        if !self.corrections.is_empty() {
-            self.key.originate(&self.corrections);
+        // They are separate operations, because the request of a lapse must be the first change of its own.
+        for writes in [&self.corrections, &self.releases] {
+            if !writes.is_empty() {
+                self.key.originate(writes);
+            }
         }
     }
 

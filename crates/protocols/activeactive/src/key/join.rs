@@ -14,12 +14,9 @@ use crate::element::{Element, Quality};
 use crate::name::{MEMBER_TAGS, Name, Tag};
 use crate::resolve::{is_hyperloglog, resolve, unite};
 use crate::stamp::{Coverage, Stamp, Version};
-use crate::store::{Key, RecordForm};
+use crate::store::{Key, RecordForm, STORED_ELEMENTS_MAX};
 use crate::write::Write;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The number of elements that a copy stores at a time.
-const COPIED_ELEMENTS_MAX: usize = 1_024;
 
 /// The circumstances of a join.
 #[derive(Debug)]
@@ -79,9 +76,11 @@ impl<'a> Side<'a> {
         self.covers(stamp) && !is_present && !self.element.edits.covers(stamp)
     }
 
-    /// Returns whether this state has ended `run` and dropped it.
+    /// Returns whether this state has ended `run` and dropped it. A shorter form of it can have returned since, with the
+    /// reset of a region that had not seen all of it.
     fn has_dropped(&self, run: &Run) -> bool {
-        let is_present = self.element.runs.iter().any(|own| own.first == run.first);
+        let includes = |own: &Run| own.first == run.first && own.added.count >= run.added.count;
+        let is_present = self.element.runs.iter().any(includes);
         !is_present && run.is_live() && (self.is_stable(run.last()) || self.covers(run.last()))
     }
 
@@ -136,18 +135,30 @@ impl Changes {
 }
 
 impl Join<'_, '_> {
-    /// Stores the sender's state in `key` if nothing has to be joined, and then returns the outcome. Its memory use does not
-    /// depend on the size of the key.
-    pub(crate) fn copy(&self, key: &mut dyn Key) -> Option<Outcome> {
-        if self.rejoin.is_none() || key.kind().is_some() || key.record_form() != RecordForm::Empty {
-            return None;
+    /// Returns whether the result is the sender's state, because this region has nothing of `key`, and has removed nothing of it.
+    pub(crate) fn is_copy(&self, key: &dyn Key) -> bool {
+        if key.kind().is_some() || key.record_form() != RecordForm::Empty {
+            return false;
         }
+        let own = self.coverage(&self.seen, None);
+        let is_new = |(name, stored): (Name, Stored<'_>)| {
+            let element = Side::new(stored, &own).element;
+            let is_unseen = element.contributions().all(|stamp| !own.covers(stamp));
+            element.is_live() && is_unseen && element.dispute.is_none() && !name.tag().is_marker()
+        };
+        let has_elements = self.state.iter().next().is_some();
+        has_elements && (self.rejoin.is_some() || self.state.iter().all(is_new))
+    }
+
+    /// Stores the sender's state in `key`, if that [is the result](Join::is_copy). Its memory use does not depend on the size of
+    /// the key.
+    pub(crate) fn copy(&self, key: &mut dyn Key) -> Outcome {
         let mut outcome = Outcome::default();
         let mut editor = Editor::new(key, self.receiver, &mut outcome);
         let sender = self.coverage(&self.state.seen, None);
         let mut elements = self.state.iter();
         loop {
-            let part: Vec<_> = elements.by_ref().take(COPIED_ELEMENTS_MAX).collect();
+            let part: Vec<_> = elements.by_ref().take(STORED_ELEMENTS_MAX).collect();
             if part.is_empty() {
                 break;
             }
@@ -169,33 +180,24 @@ impl Join<'_, '_> {
             }
         }
         editor.finish();
-        Some(outcome)
+        outcome
     }
 
     /// Returns what [`Join::apply`] would change in `key`.
     pub(crate) fn plan(&self, key: &dyn Key) -> Changes {
-        let values: BTreeMap<Name, Vec<u8>> = key.elements().into_iter().collect();
         let records = records_of(key);
-        let theirs = self.state.by_name();
         let deletions = Tag::Deletions.name();
         let own = self.coverage(&self.seen, records.get(&deletions).map(Vec::as_slice));
-        let sender = self.coverage(&self.state.seen, theirs.get(&deletions).and_then(|one| one.0));
+        let sender = self.coverage(&self.state.seen, self.state.get(&deletions).0);
+        let differences = self.state.differences(key, &records);
         let mut changes = Changes::default();
         if self.rejoin.is_some_and(|rejoin| rejoin.has_own_data) {
-            changes.duplicates = duplicate_items(&values, theirs);
+            changes.duplicates = duplicate_items(&differences, self.state);
             changes.duplicates.retain(|name| !records.contains_key(name));
         }
-        let mut names: Vec<&Name> =
-            values.keys().chain(records.keys()).chain(theirs.keys()).collect();
-        names.sort();
-        names.dedup();
-        for name in names {
-            let stored =
-                (records.get(name).map(Vec::as_slice), values.get(name).map(Vec::as_slice));
-            let received = theirs.get(name).copied().unwrap_or_default();
-            if stored == received {
-                continue;
-            }
+        for (name, value) in &differences {
+            let stored = (records.get(name).map(Vec::as_slice), value.as_deref());
+            let received = self.state.get(name);
             let remote = Side::new(received, &sender);
             match self.rejoin {
                 _ if name.tag() == Tag::JsonMember => {
@@ -247,10 +249,9 @@ impl Join<'_, '_> {
 
     /// Returns whether the sender has a value that takes the place of the local, stable element `name`.
     fn has_counterpart(&self, name: &Name) -> bool {
-        let exists =
-            |name: &Name| self.state.by_name().get(name).is_some_and(|one| one.1.is_some());
+        let exists = |name: &Name| self.state.get(name).1.is_some();
         match name.tag() {
-            Tag::Expiry => self.state.by_name().values().any(|(_, value)| value.is_some()),
+            Tag::Expiry => self.state.iter().any(|(_, (_, value))| value.is_some()),
             Tag::MemberExpiry => MEMBER_TAGS.iter().any(|tag| exists(&tag.with(name.suffix()))),
             _ => exists(name),
         }
@@ -396,11 +397,10 @@ impl Join<'_, '_> {
         let is_local = order(local) > order(remote);
         let (base, other) = if is_local { (local, remote) } else { (remote, local) };
         let mut names: BTreeSet<Name> = key.record_names().into_iter().collect();
-        names.extend(self.state.by_name().keys().cloned());
+        names.extend(self.state.iter().map(|(name, _)| name));
         let is_later = |name: &&Name| {
             let own = Element::load(key.record(name).as_deref()).latest();
-            let theirs =
-                Element::load(self.state.by_name().get(*name).and_then(|one| one.0)).latest();
+            let theirs = Element::load(self.state.get(name).0).latest();
             let (in_base, in_other) = if is_local { (own, theirs) } else { (theirs, own) };
             in_other > in_base.max(assigned(base))
         };
@@ -415,19 +415,21 @@ impl Join<'_, '_> {
 /// Returns the local list elements whose values the sender has at other positions. A list loses its positions while its server
 /// runs without replication between regions, and would otherwise be doubled.
 fn duplicate_items(
-    values: &BTreeMap<Name, Vec<u8>>,
-    theirs: &BTreeMap<Name, Stored<'_>>,
+    differences: &BTreeMap<Name, Option<Vec<u8>>>,
+    state: &State<'_>,
 ) -> BTreeSet<Name> {
+    let displaced = || {
+        let items = differences.iter().filter(|(name, _)| name.tag() == Tag::Item);
+        let values = items.map(|(name, own)| (name, own.as_deref(), state.get(name).1));
+        values.filter(|(_, own, theirs)| own != theirs)
+    };
     let mut unmatched: BTreeMap<&[u8], usize> = BTreeMap::new();
-    for (name, (_, value)) in theirs.iter().filter(|(name, _)| name.tag() == Tag::Item) {
-        if let Some(value) = value.filter(|value| values.get(name).is_none_or(|own| own != value)) {
-            *unmatched.entry(value).or_default() += 1;
-        }
+    for theirs in displaced().filter_map(|(_, _, theirs)| theirs) {
+        *unmatched.entry(theirs).or_default() += 1;
     }
     let mut duplicates = BTreeSet::new();
-    for (name, value) in values.iter().filter(|(name, _)| name.tag() == Tag::Item) {
-        let is_in_place = theirs.get(name).is_some_and(|one| one.1 == Some(value));
-        if let Some(count @ 1..) = unmatched.get_mut(&value[..]).filter(|_| !is_in_place) {
+    for (name, own, _) in displaced() {
+        if let Some(count @ 1..) = own.and_then(|own| unmatched.get_mut(own)) {
             *count -= 1;
             duplicates.insert(name.clone());
         }
@@ -446,4 +448,27 @@ fn join_markers(
     joined.resets.join(&theirs.resets);
     joined.edits.join(&theirs.edits);
     (joined != before).then(|| (name.clone(), joined, Visible::Unchanged))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::counter::Sum;
+
+    #[test]
+    fn a_state_has_dropped_the_increments_that_it_has_seen_and_does_not_have() {
+        let sum = |count: u64| Sum { count, integer: count.into(), float: 0.0 };
+        let first = Stamp { time: 1, writer: 7 };
+        let live = Run { first, changed: 3, added: sum(3), removed: sum(2) };
+        let shorter = Run { first, changed: 9, added: sum(2), removed: sum(2) };
+        for (own, seen_until, expected) in
+            [(shorter, 2, false), (shorter, 3, true), (live, 3, false)]
+        {
+            let mut coverage = Coverage::default();
+            coverage.seen.add(Stamp { time: seen_until, ..first });
+            let element = Element { runs: [own].into_iter().collect(), ..Element::default() };
+            let side = Side { element, value: None, coverage: &coverage };
+            assert_eq!(side.has_dropped(&live), expected, "{own:?} {seen_until}");
+        }
+    }
 }

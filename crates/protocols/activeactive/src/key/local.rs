@@ -152,6 +152,10 @@ impl Recorder<'_> {
         let has_value = !matches!(write, Write::Remove | Write::Persist | Write::Edit(_));
         let value = has_value.then(|| self.key.get(name)).flatten();
         match (write, value.as_deref()) {
+            (Write::Release, _) => {
+                counter::release(&mut element.runs, stamp.writer);
+                Change::Release(name.clone()).put(&Tag::JsonRoot.name(), self.out);
+            }
             (Write::Increment { before, amount }, Some(after)) if element.dispute.is_none() => {
                 element.expand_with_base(before.as_deref());
                 let run = counter::increment(&mut element.runs, stamp, *amount);

@@ -7,7 +7,9 @@ use crate::assignment::Assignment;
 use crate::history;
 use crate::name::{Kind, Tag};
 use crate::operation::{Change, Operation, Origin};
-use crate::store::{Key, NewValue};
+use crate::stamp::Stamp;
+use crate::store::{Key, NewValue, STORED_ELEMENTS_MAX};
+use std::borrow::Cow;
 
 /// Assigns a string and its expiry if no write is concurrent with `origin`, and returns whether it has.
 pub(super) fn set(key: &mut dyn Key, origin: &Origin, value: &[u8], expiry: Option<&[u8]>) -> bool {
@@ -31,7 +33,10 @@ pub(super) struct Plain<'a> {
     /// It starts with the removal of all elements.
     is_replacement: bool,
     observed_expiry: Option<&'a [u8]>,
+    /// The first elements.
     elements: Vec<NewValue<'a>>,
+    /// The index of the change with the next element, if there are more.
+    rest_at: Option<usize>,
     /// The assignment or removal of the key's expiry.
     expiry: Option<NewValue<'a>>,
 }
@@ -44,7 +49,7 @@ impl<'a> Plain<'a> {
         }
         let mut plain = Plain::default();
         let mut kind = key.kind();
-        for named in operation.changes() {
+        for (index, named) in operation.changes().enumerate() {
             let (name, change) = &*named;
             match (name.tag(), change) {
                 // No region has extended an expiry without the operation's knowledge.
@@ -64,7 +69,11 @@ impl<'a> Plain<'a> {
                     if plain.elements.is_empty() {
                         plain.elements.reserve(history::NAMES_MAX);
                     }
-                    plain.elements.push((name.clone(), reset.value));
+                    if plain.elements.len() < STORED_ELEMENTS_MAX {
+                        plain.elements.push((name.clone(), reset.value));
+                    } else {
+                        plain.rest_at.get_or_insert(index);
+                    }
                 }
                 _ => return None,
             }
@@ -73,7 +82,7 @@ impl<'a> Plain<'a> {
     }
 
     /// Stores the elements. Returns whether the expiry of a key that still exists has to be removed, which a history cannot record.
-    pub(super) fn apply(&self, editor: &mut Editor<'_>, origin: &Origin) -> bool {
+    pub(super) fn apply(mut self, editor: &mut Editor<'_>, operation: &Operation<'a>) -> bool {
         if self.is_replacement {
             editor.delete();
             editor.key.clear_records();
@@ -81,10 +90,18 @@ impl<'a> Plain<'a> {
         if let Some(at) = self.observed_expiry {
             editor.observe_expiry(&Tag::Expiry.name(), at);
         }
-        editor.key.set_all(&self.elements);
-        let assigned =
-            self.elements.iter().chain(&self.expiry).filter(|(_, value)| value.is_some());
-        history::extend(editor.key, origin.stamp, assigned.map(|(name, _)| name));
+        let stamp = operation.origin.stamp;
+        if let Some(rest_at) = self.rest_at {
+            for (name, change) in operation.changes().skip(rest_at).map(Cow::into_owned) {
+                let (Some(_), Change::Reset(reset)) = (name.tag().kind(), change) else { continue };
+                if self.elements.len() == STORED_ELEMENTS_MAX {
+                    store(editor.key, stamp, &self.elements, None);
+                    self.elements.clear();
+                }
+                self.elements.push((name, reset.value));
+            }
+        }
+        store(editor.key, stamp, &self.elements, self.expiry.as_ref());
         match &self.expiry {
             Some((name, Some(at))) => editor.show(name, Visible::Value((*at).into()), true),
             Some((_, None)) if editor.key.kind().is_some() => return true,
@@ -93,4 +110,16 @@ impl<'a> Plain<'a> {
         }
         false
     }
+}
+
+/// Stores `elements`, and records that the operation `stamp` has assigned them and `expiry`.
+fn store(
+    key: &mut dyn Key,
+    stamp: Stamp,
+    elements: &[NewValue<'_>],
+    expiry: Option<&NewValue<'_>>,
+) {
+    key.set_all(elements);
+    let assigned = elements.iter().chain(expiry).filter(|(_, value)| value.is_some());
+    history::extend(key, stamp, assigned.map(|(name, _)| name));
 }

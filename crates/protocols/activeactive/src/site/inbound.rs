@@ -25,6 +25,8 @@ const LIMITED_US: u64 = 3_000_000;
 const RUNNING_US: u64 = 500_000;
 /// The time without a frame after which the other regions relay the operations of a sender.
 const DIRECT_US: u64 = 1_500_000;
+/// The maximum size of the entries that arrive in parts. The length of an entry has 32 bits, and so has that of its patch.
+const PARTS_BYTES_MAX: u64 = 2 << 30;
 /// The maximum number of sessions.
 const SESSIONS_MAX: usize = 4_096;
 
@@ -52,6 +54,9 @@ pub enum Rejection {
     /// The entries of a full sync cannot be stored until its end.
     #[error("the peer cannot store a full sync in its data directory; free some disk space there")]
     NoSpace,
+    /// The entries that arrive in parts exceed their limit.
+    #[error("the peer cannot receive a key of more than 2 GB; split or delete that key")]
+    TooLarge,
     /// The frame has an invalid entry.
     #[error("the peer cannot decode a frame; run the same version in all regions")]
     Malformed,
@@ -75,7 +80,9 @@ pub(super) struct Inbound {
     /// The writers whose operations the sender leaves out.
     direct: VecDeque<(u32, SlotMap<bool>)>,
     sequence: u64,
-    /// The part of the current frame that has been applied.
+    /// The entries that have arrived in parts. The next whole frame applies them.
+    pub(super) parts: Vec<u8>,
+    /// The size of the current frame's entries that have been applied.
     applied_bytes: usize,
     last_frame_us: u64,
     ends_at_us: Option<u64>,
@@ -85,6 +92,21 @@ pub(super) struct Inbound {
 impl Inbound {
     fn is_full_sync(&self) -> bool {
         self.sync.is_some() || self.relation != Relation::Current
+    }
+
+    /// Stores a part of `total_bytes`. The buffer doubles as usual, but does not outgrow them.
+    fn add_part(&mut self, part: &[u8], total_bytes: u64) -> Result<(), Rejection> {
+        if total_bytes > PARTS_BYTES_MAX {
+            return Err(Rejection::TooLarge);
+        }
+        let len = self.parts.len() + part.len();
+        let total_bytes = usize::try_from(total_bytes).ok().filter(|total| *total >= len);
+        let capacity = total_bytes.ok_or(Malformed)?.min(2 * len);
+        if self.parts.capacity() < len {
+            self.parts.reserve_exact(capacity - self.parts.len());
+        }
+        self.parts.extend_from_slice(part);
+        Ok(())
     }
 }
 
@@ -149,6 +171,7 @@ impl Site {
             relation,
             direct: direct.clone(),
             sequence: 0,
+            parts: Vec::new(),
             applied_bytes: 0,
             last_frame_us: now.monotonic_us,
             ends_at_us: (!is_full_sync && slots != common).then(|| now.monotonic_us + LIMITED_US),
@@ -229,11 +252,7 @@ impl Site {
         session.last_frame_us = now.monotonic_us;
         let result = self.check_frame(&mut session, frame).and_then(|()| {
             self.journal.observe(frame.clock, now.wall_us);
-            if frame.is_full_sync {
-                self.receive_sync(store, &mut session, frame, now)
-            } else {
-                self.receive_operations(store, &mut session, frame, now).map(|()| true)
-            }
+            self.receive_payload(store, &mut session, frame, now)
         });
         if result.is_ok() {
             (session.sequence, session.applied_bytes) = (session.sequence + 1, 0);
@@ -244,6 +263,15 @@ impl Site {
             self.forget_reports(&session);
         }
         result.map(drop)
+    }
+
+    /// Ends `session` if it holds parts, because the driver has refused one of its frames.
+    pub fn drop_parts(&mut self, session: u64) {
+        let ended =
+            self.inbound.extract_if(session..=session, |_, one| !one.parts.is_empty()).next();
+        if let Some((_, ended)) = ended {
+            self.forget_reports(&ended);
+        }
     }
 
     /// Returns whether this node serves any slot of `offer`.
@@ -389,15 +417,47 @@ impl Site {
     }
 
     /// Returns whether the session continues.
-    fn receive_sync<S: Store>(
+    fn receive_payload<S: Store>(
         &mut self,
         store: &mut S,
         session: &mut Inbound,
         frame: &Frame,
         now: Now,
     ) -> Result<bool, Rejection> {
-        while let Some(rest) =
-            frame.entries.get(session.applied_bytes..).filter(|rest| !rest.is_empty())
+        if !frame.is_full_sync {
+            self.note_direct_writer(session, now);
+        }
+        if let Some(total_bytes) = frame.part_of.0 {
+            session.add_part(&frame.entries, total_bytes)?;
+            return Ok(true);
+        }
+        let parts = std::mem::take(&mut session.parts);
+        let entries = match (parts.is_empty(), frame.entries.is_empty()) {
+            (true, _) => &frame.entries,
+            (false, true) => &parts,
+            (false, false) => return Err(Rejection::Malformed),
+        };
+        let result = if frame.is_full_sync {
+            self.receive_sync(store, session, entries, now)
+        } else {
+            self.receive_operations(store, session, frame, entries, now).map(|()| true)
+        };
+        if result.is_err() {
+            // The frame may be passed again.
+            session.parts = parts;
+        }
+        result
+    }
+
+    /// Returns whether the session continues.
+    fn receive_sync<S: Store>(
+        &mut self,
+        store: &mut S,
+        session: &mut Inbound,
+        entries: &[u8],
+        now: Now,
+    ) -> Result<bool, Rejection> {
+        while let Some(rest) = entries.get(session.applied_bytes..).filter(|rest| !rest.is_empty())
         {
             let (entry, sync) =
                 (Entry::first(rest).ok_or(Malformed)?, session.sync.as_mut().ok_or(Malformed)?);
@@ -410,20 +470,25 @@ impl Site {
         Ok(true)
     }
 
+    fn note_direct_writer(&mut self, session: &Inbound, now: Now) {
+        let slots = session.slots.clone();
+        let writer = DirectWriter { peer: session.peer, slots, last_frame_us: now.monotonic_us };
+        if self.direct.insert(session.writer, writer).is_none_or(|old| old.slots != session.slots) {
+            self.end_outdated_sessions();
+        }
+    }
+
+    /// Applies `entries`, and then the marks and the report of `frame`.
     fn receive_operations<S: Store>(
         &mut self,
         store: &mut S,
         session: &mut Inbound,
         frame: &Frame,
+        entries: &[u8],
         now: Now,
     ) -> Result<(), Rejection> {
-        let (peer, slots) = (session.peer, session.slots.clone());
-        let writer = DirectWriter { peer, slots, last_frame_us: now.monotonic_us };
-        if self.direct.insert(session.writer, writer).is_none_or(|old| old.slots != session.slots) {
-            self.end_outdated_sessions();
-        }
-        while let Some(rest) =
-            frame.entries.get(session.applied_bytes..).filter(|rest| !rest.is_empty())
+        let peer = session.peer;
+        while let Some(rest) = entries.get(session.applied_bytes..).filter(|rest| !rest.is_empty())
         {
             session.applied_bytes += self.apply_batch(store, &session.slots, rest, now)?;
         }

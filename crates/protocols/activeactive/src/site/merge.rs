@@ -8,6 +8,9 @@ use crate::operation::{Change, KeyId, Operation};
 use crate::slot_map::SlotMap;
 use crate::store::{Access, Locked, Store, Unavailable};
 
+/// The time without a confirmation after which some region is assumed to be absent.
+const STALL_US: u64 = 2_000_000;
+
 /// An entry that has to be applied, and its operation unless it is a message.
 type NewEntry<'a> = (Entry<'a>, Option<Operation<'a>>);
 
@@ -141,7 +144,13 @@ impl Site {
     }
 
     pub(super) fn receiver(&self, stable: u64, now: Now) -> Receiver<'_> {
-        Receiver { writer: self.writer, senders: &self.senders, now_ms: now.wall_us / 1000, stable }
+        Receiver {
+            writer: self.writer,
+            senders: &self.senders,
+            now_ms: now.wall_us / 1000,
+            stable,
+            is_stalled: now.monotonic_us >= self.confirmed_at_us + STALL_US,
+        }
     }
 
     pub(super) fn conclude(&self, keys: &mut dyn Locked, id: KeyId<'_>, outcome: Outcome) {

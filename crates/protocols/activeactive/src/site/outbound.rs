@@ -9,7 +9,7 @@ use crate::backlog::{self, CHUNK_BYTES, Position};
 use crate::entry::{Entry, EntryKind, entries, select};
 use crate::journal::Journal;
 use crate::marks::Marks;
-use crate::message::{Frame, Offer, Plan, Report};
+use crate::message::{Frame, Offer, PartOf, Plan, Report};
 use crate::operation::Operation;
 use crate::stamp::{Stamp, Version};
 use crate::store::Store;
@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) const CHUNKS_PER_FRAME_MAX: usize = 32;
 /// The size at which a frame ends.
 const FRAME_BYTES: usize = 4 * CHUNK_BYTES;
+/// The size of the entries above which they are sent in parts.
+pub(super) const PART_BYTES: usize = 1 << 20;
 /// The limits of the frames that have not been acknowledged.
 const IN_FLIGHT_MAX: usize = 256;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
@@ -97,6 +99,24 @@ impl Reader {
     }
 }
 
+/// The contents of a frame.
+#[derive(Debug, Default)]
+struct Payload {
+    entries: Vec<u8>,
+    report: Option<Report>,
+    part_of: PartOf,
+}
+
+/// A frame that has not been acknowledged.
+#[derive(Debug)]
+struct InFlight {
+    bytes: usize,
+    /// The time in its report, or 0.
+    reported: u64,
+    /// Its end in the backlog. A part has none, so a long transfer counts as a stalled link, which slows no writer down.
+    end: Option<Position>,
+}
+
 #[derive(Debug)]
 pub(super) struct Outbound {
     peer: usize,
@@ -106,8 +126,9 @@ pub(super) struct Outbound {
     sequence: u64,
     /// The end of the current round, and its report.
     round: Option<(Position, Report)>,
-    /// The size, the reported time and the end in the backlog of each unacknowledged frame.
-    in_flight: VecDeque<(usize, u64, Position)>,
+    /// The payload that is being sent in parts, and the size of those that have been sent.
+    divided: Option<(Payload, usize)>,
+    in_flight: VecDeque<InFlight>,
     /// The time in the last report.
     reported: u64,
     last_frame_us: Option<u64>,
@@ -141,9 +162,30 @@ impl Outbound {
         &self.reader.plan
     }
 
+    pub(super) fn divided_bytes(&self) -> usize {
+        self.divided.as_ref().map_or(0, |(whole, _)| whole.entries.capacity())
+    }
+
     fn is_window_full(&self) -> bool {
         self.in_flight.len() >= IN_FLIGHT_MAX
-            || self.in_flight.iter().map(|(bytes, ..)| bytes).sum::<usize>() >= IN_FLIGHT_BYTES_MAX
+            || self.in_flight.iter().map(|frame| frame.bytes).sum::<usize>() >= IN_FLIGHT_BYTES_MAX
+    }
+
+    /// Returns whether the last frame of a full sync has been sent.
+    fn is_finished(&self) -> bool {
+        self.divided.is_none() && self.scan.as_ref().is_some_and(Scan::is_finished)
+    }
+
+    /// Returns the next part of the divided payload, and after the last one its report.
+    fn next_part(&mut self, part_bytes: usize) -> Option<Payload> {
+        let (whole, sent) = self.divided.take()?;
+        let Some(part) = whole.entries[sent..].chunks(part_bytes).next() else {
+            return Some(Payload { report: whole.report, ..Payload::default() });
+        };
+        let entries = part.to_vec();
+        let part_of = PartOf(Some(whole.entries.len() as u64));
+        self.divided = Some((whole, sent + entries.len()));
+        Some(Payload { entries, report: None, part_of })
     }
 
     /// Reads the entries of the next frame of the current round, and returns the report if they complete it.
@@ -211,6 +253,7 @@ impl Site {
             reader,
             sequence: 0,
             round: None,
+            divided: None,
             in_flight: VecDeque::new(),
             reported: 0,
             last_frame_us: None,
@@ -253,7 +296,10 @@ impl Site {
         let Plan { writer, slots, .. } = outbound.plan();
         let is_current = self.rivals(outbound.peer, *writer, slots, now).next().is_none();
         let Some(outbound) = self.outbound.get_mut(&session) else { return };
-        let Some((_, time, end)) = outbound.in_flight.pop_front() else { return };
+        let Some(InFlight { reported: time, end: Some(end), .. }) = outbound.in_flight.pop_front()
+        else {
+            return;
+        };
         outbound.arrears =
             outbound.arrears.saturating_sub((end.bytes - outbound.acknowledged.0.bytes) / 2);
         outbound.acknowledged = (end, now.monotonic_us);
@@ -262,7 +308,7 @@ impl Site {
                 (outbound.peer, outbound.plan().slots.map(|is_set| is_set.then_some(())));
             self.progress.update(&slots, |own, ()| own.acknowledged[peer] = time);
         }
-        if outbound.scan.as_ref().is_some_and(Scan::is_finished) && outbound.in_flight.is_empty() {
+        if outbound.is_finished() && outbound.in_flight.is_empty() {
             self.outbound.remove(&session);
         }
     }
@@ -285,27 +331,44 @@ impl Site {
     /// Returns the next frame of a session, if there is one to send now.
     pub fn next_frame<S: Store>(&mut self, store: &mut S, session: u64, now: Now) -> Option<Frame> {
         let mut outbound = self.outbound.remove(&session)?;
-        let frame = self.build_frame(store, (session, &mut outbound), now);
+        let payload = self.next_payload(store, &mut outbound, now);
         if outbound.reader.needs_full_sync {
             self.outdated.insert(outbound.plan().writer);
         }
-        let frame = frame.ok()?;
+        let frame = payload.ok()?.map(|payload| self.frame(session, &mut outbound, payload, now));
         self.outbound.insert(session, outbound);
         frame
     }
 
-    fn build_frame<S: Store>(
+    fn next_payload<S: Store>(
         &self,
         store: &mut S,
-        (session, outbound): (u64, &mut Outbound),
+        outbound: &mut Outbound,
         now: Now,
-    ) -> Result<Option<Frame>, Gap> {
-        if outbound.is_window_full() || outbound.scan.as_ref().is_some_and(Scan::is_finished) {
+    ) -> Result<Option<Payload>, Gap> {
+        if outbound.is_window_full() || outbound.is_finished() {
             return Ok(None);
         }
+        if outbound.divided.is_none() {
+            let Some(payload) = self.read_payload(store, outbound, now)? else { return Ok(None) };
+            if payload.entries.len() <= self.part_bytes || outbound.reader.is_old {
+                return Ok(Some(payload));
+            }
+            outbound.divided = Some((payload, 0));
+        }
+        Ok(outbound.next_part(self.part_bytes))
+    }
+
+    /// Reads the next entries of the backlog or of a full sync. Returns `None` if no frame is needed yet.
+    fn read_payload<S: Store>(
+        &self,
+        store: &mut S,
+        outbound: &mut Outbound,
+        now: Now,
+    ) -> Result<Option<Payload>, Gap> {
         let is_due =
             outbound.last_frame_us.is_none_or(|last| now.monotonic_us >= last + HEARTBEAT_US);
-        let (marks, mut entries) = (self.marks().within(&outbound.plan().slots), Vec::new());
+        let mut entries = Vec::new();
         let (report, is_idle) = if let Some(scan) = &mut outbound.scan {
             let is_blocked =
                 scan.read(store, &self.journal, &mut outbound.reader, &mut entries)?.is_err();
@@ -314,14 +377,14 @@ impl Site {
             let written = self.journal.written();
             if outbound.round.is_none() {
                 let (end, sent) = self.journal.watermark(now.wall_us);
-                let (wall_us, members) = (now.wall_us, self.members);
                 let confirmable = self.confirmable(now);
                 let limit = |own: Marks| Marks {
                     complete: own.complete.min(confirmable.max(own.stable)),
                     ..own
                 };
-                let marks = marks.map(|own| own.map(limit));
-                outbound.round = Some((end, Report { sent, wall_us, members, marks }));
+                let marks = self.marks().within(&outbound.plan().slots).map(|own| own.map(limit));
+                let report = Report { sent, wall_us: now.wall_us, members: self.members, marks };
+                outbound.round = Some((end, report));
             }
             let report = outbound.read_round(&self.journal, &mut entries)?;
             // A client may be waiting for a report that covers its write.
@@ -329,16 +392,29 @@ impl Site {
                 report.as_ref().is_some_and(|one| written.min(one.sent) <= outbound.reported);
             (report, is_idle)
         };
-        if entries.is_empty() && is_idle && !is_due {
-            return Ok(None);
-        }
-        let sent = report.as_ref().map_or(0, |report| report.sent);
-        outbound.in_flight.push_back((entries.len(), sent, outbound.reader.cursor));
-        outbound.reported = outbound.reported.max(sent);
-        outbound.sequence += 1;
+        let is_needed = !entries.is_empty() || !is_idle || is_due;
+        Ok(is_needed.then_some(Payload { entries, report, part_of: PartOf(None) }))
+    }
+
+    /// Returns the frame for `payload`, and counts it as sent.
+    fn frame(&self, session: u64, outbound: &mut Outbound, payload: Payload, now: Now) -> Frame {
+        let Payload { entries, report, part_of } = payload;
+        let reported = report.as_ref().map_or(0, |report| report.sent);
+        let end = part_of.0.is_none().then_some(outbound.reader.cursor);
+        outbound.in_flight.push_back(InFlight { bytes: entries.len(), reported, end });
+        outbound.reported = outbound.reported.max(reported);
         outbound.last_frame_us = Some(now.monotonic_us);
-        let (sequence, is_full_sync) = (outbound.sequence - 1, outbound.is_full_sync());
-        let clock = self.journal.stamp(now.wall_us).time;
-        Ok(Some(Frame { session, sequence, clock, marks, is_full_sync, entries, report }))
+        let sequence = outbound.sequence;
+        outbound.sequence += 1;
+        Frame {
+            session,
+            sequence,
+            clock: self.journal.stamp(now.wall_us).time,
+            marks: self.marks().within(&outbound.plan().slots),
+            is_full_sync: outbound.is_full_sync(),
+            entries,
+            report,
+            part_of,
+        }
     }
 }

@@ -169,8 +169,12 @@ impl Site {
         let mut has_changes = false;
         let mut has_dropped_edits = false;
         keys.with_key(state.id, &mut |key| {
-            outcome = join.copy(key);
-            let changes = if outcome.is_none() { join.plan(key) } else { return };
+            if join.is_copy(key) {
+                has_changes = true;
+                outcome = (!is_staged).then(|| join.copy(key));
+                return;
+            }
+            let changes = join.plan(key);
             has_changes = !changes.is_empty();
             has_dropped_edits = changes.has_dropped_edits;
             if !has_changes || is_staged {

@@ -128,6 +128,9 @@ impl Driver<'_> {
 
     fn merge(&mut self, frame: &Frame) -> Option<Vec<u8>> {
         if !frame.entries.is_empty() && self.is_out_of_memory() {
+            if let Some(site) = &mut self.site {
+                site.drop_parts(frame.session);
+            }
             return Some(error(OUT_OF_MEMORY));
         }
         let Some(site) = &mut self.site else { return Some(error(Rejection::NoSession)) };
@@ -141,7 +144,9 @@ impl Driver<'_> {
                 ));
             }
         }
-        match site.receive(&mut self.store, frame, now()) {
+        let result = site.receive(&mut self.store, frame, now());
+        self.publish_parts();
+        match result {
             Ok(()) => Some(OK.to_vec()),
             Err(Rejection::Unavailable(_)) => None,
             Err(rejection) => Some(error(rejection)),

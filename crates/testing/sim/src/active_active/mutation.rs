@@ -78,6 +78,9 @@ impl Mutation {
             report.marks =
                 report.marks.map(|marks| marks.map(|marks| Marks { heard, complete, ..marks }));
         }
+        if frame.part_of.0.is_some() {
+            return;
+        }
         let original = std::mem::take(&mut frame.entries);
         for entry in entries(&original) {
             if entry.header.kind != EntryKind::Operation {

@@ -140,7 +140,7 @@ pub(super) fn delete(key: &mut LockedKey<'_>) -> Writes {
     vec![(Tag::Deletions.name(), Write::Remove)]
 }
 
-fn increment(key: &mut LockedKey<'_>, name: &Name, amount: Sum) -> Writes {
+pub(super) fn increment(key: &mut LockedKey<'_>, name: &Name, amount: Sum) -> Writes {
     let before = key.get(name);
     let text = String::from_utf8_lossy(before.as_deref().unwrap_or(b"0")).into_owned();
     let sum = match text.parse::<i128>() {

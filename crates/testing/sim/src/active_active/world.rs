@@ -483,6 +483,8 @@ impl World {
             for _ in 0..std::mem::take(&mut connection.acknowledgments) {
                 sender.site.acknowledge(connection.session, now);
             }
+            let divides = self.step < FAULT_STEPS && self.step.is_multiple_of(8);
+            sender.site.part_bytes = if divides { 200 } else { usize::MAX };
             if let Some(frame) = sender.site.next_frame(&mut sender.store, connection.session, now)
             {
                 let mut frame = Frame::decode(&frame.encode()).expect("a valid frame");

@@ -4,6 +4,7 @@ use super::{FAULT_STEPS, World};
 use crate::active_active::store::LockedKey;
 use crate::active_active::workload::{self, DOCUMENT_KEY, KEYS, SLOTS, TOKEN_KEYS, Writes};
 use activeactive::backlog::Space;
+use activeactive::counter::Sum;
 use activeactive::element::{Disclosure, Element};
 use activeactive::{Key, SlotMap, Tag};
 use base::random::Random;
@@ -149,4 +150,31 @@ fn two_regions_whose_backlogs_have_overflowed_do_not_hold_their_clients_at_once(
     }
     assert_eq!(world.primaries[&one].store.keys[&SLOT].elements.len(), 2);
     assert_eq!(world.run().violation, None);
+}
+
+#[test]
+fn a_deleted_counter_leaves_no_record_while_a_region_is_absent() {
+    for name in [Tag::String.name(), Tag::Field.with(b"visits")] {
+        let mut world = World::scripted(1);
+        world.regions = 3;
+        let ids = [0, 1].map(|region| world.start_empty(region, 0..SLOTS));
+        let add = |key: &mut LockedKey<'_>| workload::increment(key, &name, Sum::of_integer(5));
+        for id in ids {
+            world.write(id, add);
+        }
+        world.settle();
+        // The deletion has not observed the second increment, which must survive alone.
+        world.write(ids[0], workload::delete);
+        world.write(ids[1], add);
+        world.settle();
+        for id in ids {
+            assert_eq!(world.primaries[&id].store.keys[&SLOT].elements[&name], b"5");
+        }
+        world.write(ids[0], workload::delete);
+        world.settle();
+        for id in ids {
+            let key = world.primaries[&id].store.keys.get(&SLOT);
+            assert_eq!(key.map_or(0, |key| key.records.len()), 0, "{name:?}");
+        }
+    }
 }
