@@ -76,6 +76,8 @@ pub(crate) struct Evictor {
     residency: Residency,
     /// The time at which the allocator last confirmed a large excess.
     verified_us: u64,
+    /// The number of flushes that had been freed before the last measurement.
+    freed_flushes: u64,
     cold_retry_us: u64,
     observations: Observations,
 }
@@ -127,6 +129,7 @@ impl Default for Evictor {
             policy: MaxmemoryPolicy::Noeviction,
             residency: Residency::Anywhere,
             verified_us: 0,
+            freed_flushes: 0,
             cold_retry_us: 0,
             observations: Observations::default(),
         }
@@ -173,12 +176,16 @@ impl Evictor {
 
     /// Like [`excess`]. The shared estimate lags when another thread frees much at once, so a large result is verified.
     fn verified_excess(&mut self, node: &Node, limit: i64) -> u64 {
+        // The estimate does not include what a flush has freed since, so even a small or recent excess may be gone.
+        let freed_flushes = node.memory().lazyfree().freed_flushes();
+        let is_outdated =
+            std::mem::replace(&mut self.freed_flushes, freed_flushes) != freed_flushes;
         let over = excess(node, limit);
-        if over <= UNVERIFIED_BYTES_MAX {
+        if over <= UNVERIFIED_BYTES_MAX && !is_outdated {
             return over;
         }
         let now_us = base::clock::monotonic_us();
-        if now_us < self.verified_us + VERIFIED_US {
+        if now_us < self.verified_us + VERIFIED_US && !is_outdated {
             return over;
         }
         let over = measure_excess(node, limit, |_| node.memory().usage().confirm());

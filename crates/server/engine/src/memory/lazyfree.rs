@@ -32,6 +32,7 @@ struct Counters {
     pending: AtomicU64,
     pending_bytes: AtomicU64,
     pending_flushes: AtomicU64,
+    freed_flushes: AtomicU64,
     freed: AtomicU64,
 }
 
@@ -85,6 +86,11 @@ impl LazyFree {
     /// Returns whether flushed databases are waiting to be freed.
     pub(super) fn has_databases(&self) -> bool {
         self.counters.pending_flushes.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns the number of flushes whose databases have been freed.
+    pub(super) fn freed_flushes(&self) -> u64 {
+        self.counters.freed_flushes.load(Ordering::Acquire)
     }
 
     /// Returns the approximate bytes of the values that are waiting to be freed.
@@ -173,6 +179,8 @@ fn free(item: Item, counters: &Counters) {
         Garbage::Value(object) => drop(object),
         Garbage::Databases(dbs) => {
             drop(dbs);
+            // A reader that sees no pending flush must also see that this one has ended.
+            counters.freed_flushes.fetch_add(1, Ordering::Release);
             counters.pending_flushes.fetch_sub(1, Ordering::Release);
         }
     }
