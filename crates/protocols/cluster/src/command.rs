@@ -26,6 +26,8 @@ pub struct Client {
     pub reached: String,
     /// Whether replies to the client should contain TLS ports.
     pub is_encrypted: bool,
+    /// Whether its commands get `CLUSTERDOWN`. The server applies the end of an outage shortly after the state machine.
+    pub sees_outage: bool,
 }
 
 impl Client {
@@ -87,7 +89,7 @@ impl Cluster {
             b"flushslots" => self.flush_slots(&request),
             b"forget" => self.forget_node(&request),
             b"getslotmigrations" => Ok(self.show_slot_migrations()),
-            b"info" => Ok(self.info()),
+            b"info" => Ok(self.info(client)),
             b"links" => Ok(self.show_links(now)),
             b"meet" => self.meet(&request),
             b"migrateslots" => self.migrate_slots(&request),

@@ -119,7 +119,8 @@ fn requesting_client(cx: &Context<'_>) -> Client {
     let info = &cx.session.info;
     let host = info.local_address.rsplit_once(':').map_or("", |(host, _)| host);
     let reached = host.trim_matches(['[', ']']).to_owned();
-    Client { id: info.id, reached, is_encrypted: info.is_encrypted }
+    let sees_outage = cx.node.data().slots().routes().is_down;
+    Client { id: info.id, reached, is_encrypted: info.is_encrypted, sees_outage }
 }
 
 fn show_help(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {

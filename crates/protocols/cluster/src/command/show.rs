@@ -40,12 +40,12 @@ impl Cluster {
         ok()
     }
 
-    pub(super) fn info(&self) -> Value {
+    pub(super) fn info(&self, client: &Client) -> Value {
         let slots = |is_so: fn(&Node) -> bool| {
             self.nodes().filter(|node| is_so(node)).map(|node| node.slots.len()).sum::<usize>()
         };
         let count = |number: usize| number as u64;
-        let state = if self.health_state.is_up() { "ok" } else { "fail" };
+        let state = if self.health_state.is_up() && !client.sees_outage { "ok" } else { "fail" };
         let mut lines = format!("cluster_state:{state}\r\n");
         for (name, value) in [
             ("slots_assigned", count(slots(|_| true))),

@@ -125,11 +125,22 @@ fn nodes_are_lines_that_older_clients_read() {
 }
 
 #[test]
+fn the_state_is_ok_only_once_the_server_serves_the_client() {
+    let mut net = Net::cluster(3, 0);
+    let now = net.now;
+    for (sees_outage, expected) in [(true, "cluster_state:fail"), (false, "cluster_state:ok")] {
+        let client = Client { sees_outage, ..Client::default() };
+        let reply = net.machine(0).handle_command(now, &[b"info"], &SlotCounts, &client).reply;
+        assert!(reply.as_text().unwrap().starts_with(expected), "{reply:?}");
+    }
+}
+
+#[test]
 fn slots_name_the_primary_first_and_the_address_that_the_client_knows() {
     let mut net = Net::new(1);
     net.ok(0, "addslotsrange 0 9 11 11");
     let id = net.id(0).to_string();
-    let client = Client { id: 0, reached: "10.0.0.1".to_owned(), is_encrypted: false };
+    let client = Client { reached: "10.0.0.1".to_owned(), ..Client::default() };
     let now = net.now;
     let reply = net.machine(0).handle_command(now, &[b"slots"], &SlotCounts, &client).reply;
     let text = |text: &str| Value::Bulk(text.into());
