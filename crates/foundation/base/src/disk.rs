@@ -250,7 +250,8 @@ impl Disk for SystemDisk {
     }
 
     fn scratch(&self, directory: &Path) -> io::Result<Box<dyn Scratch>> {
-        Ok(Box::new(tempfile::tempfile_in(directory)?))
+        let file = tempfile::tempfile_in(directory)?;
+        Ok(if file.reports_errors_late() { Box::new(SyncedFile(file)) } else { Box::new(file) })
     }
 
     fn block_file(&self, directory: &Path) -> io::Result<Box<dyn BlockFile>> {
@@ -308,6 +309,34 @@ impl Disk for SystemDisk {
         // The directory of a bare file name is the working directory.
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
         File::open(path)?.sync_all()
+    }
+}
+
+/// A temporary file that syncs each write, so that a failure never refers to a write that has already succeeded.
+#[derive(Debug)]
+struct SyncedFile(File);
+
+impl Read for SyncedFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl Write for SyncedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.0.write(bytes)?;
+        self.0.sync_data()?;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl Seek for SyncedFile {
+    fn seek(&mut self, position: io::SeekFrom) -> io::Result<u64> {
+        self.0.seek(position)
     }
 }
 

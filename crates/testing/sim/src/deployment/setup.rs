@@ -337,6 +337,7 @@ impl Setup {
             host.clock.skew = Duration::from_millis(between(random, 0, self.skew_ms_max));
             host.disk.latency = Duration::from_millis(pick(random, &[1, 5, 20]));
             host.disk.has_creation_times = !random.one_in(3);
+            host.disk.is_remote = !host.disk.has_creation_times;
             self.install(node, &mut host.disk, pick(random, &["", "", "replica-priority 10"]));
         }
     }

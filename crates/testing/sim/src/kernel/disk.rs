@@ -65,6 +65,8 @@ pub(super) struct Inode {
     pub(super) bytes: Vec<u8>,
     pub(super) created: Duration,
     pub(super) modified: Duration,
+    /// Whether writes bypass the page cache, so that they report their errors at once.
+    pub(super) is_direct: bool,
     durable: Vec<u8>,
     /// The length up to which a loss has been reported.
     lost_len: usize,
@@ -225,11 +227,12 @@ impl Disk {
         now: Duration,
     ) -> nix::Result<usize> {
         let free_bytes = self.free_bytes(id);
-        // Unnamed files are exempt. Tiered storage bypasses the page cache or, with encryption, fails the node after a loss.
-        let loses_writes = self.has(Defect::LostWrites) && self.path_of(id).is_ok();
+        // A disk with creation times becomes remote only with the defect. An open temporary file cannot move to it.
+        let is_affected = !self.has_creation_times || self.path_of(id).is_ok();
+        let loses_writes = self.has(Defect::LostWrites) && is_affected;
         let inode = &mut self.inodes[id];
         let start = inode.durable.len().max(inode.lost_len);
-        if loses_writes && start < inode.bytes.len() {
+        if loses_writes && !inode.is_direct && start < inode.bytes.len() {
             inode.bytes[start..].fill(0);
             inode.lost_len = inode.bytes.len();
             return Err(Errno::ENOSPC);

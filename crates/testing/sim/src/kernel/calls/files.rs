@@ -27,7 +27,10 @@ impl Call<'_> {
             }
             (libc::SYS_pwrite64, [descriptor, buffer, len, position, ..]) => {
                 let bytes = self.tracee.read(buffer, len as usize)?;
-                Ok(self.write_file(self.inode(descriptor)?, position as usize, &bytes)? as u64)
+                let inode = self.inode(descriptor)?;
+                let flags = self.process.file(descriptor)?.borrow().flags;
+                self.host().disk.inode(inode).is_direct = flags & libc::O_DIRECT != 0;
+                Ok(self.write_file(inode, position as usize, &bytes)? as u64)
             }
             (libc::SYS_lseek, [descriptor, distance, origin, ..]) => {
                 self.seek(descriptor, distance as isize, origin as i32)
