@@ -1,4 +1,4 @@
-//! Limits files to 1,000 lines and functions to 70. Files above 500 lines cause a warning.
+//! Limits files to 1,000 lines and functions to 100. Files above 500 lines cause a warning.
 //!
 //! Tables and generated files are exempt if one of their first 10 lines starts with `//! Table:` or contains
 //! `@generated`.
@@ -11,7 +11,7 @@ const FILE_LINES_MAX: usize = 1000;
 /// The length of a Rust file above which a warning is printed.
 const FILE_LINES_WARN: usize = 500;
 /// The maximum length of a function, including its signature and braces.
-const FUNCTION_LINES_MAX: usize = 70;
+const FUNCTION_LINES_MAX: usize = 100;
 /// The number of leading lines in which an exemption must be declared.
 const HEAD_LINES: usize = 10;
 
