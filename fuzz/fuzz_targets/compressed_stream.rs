@@ -11,7 +11,8 @@ const OUTPUT_BYTES_MAX: usize = 16 << 20;
 
 /// Returns the start of the content, or `None` if it is invalid or long.
 fn decode(input: &[u8], piece: usize) -> Option<Vec<u8>> {
-    let (mut decoder, mut content) = (StreamDecoder::default(), Vec::new());
+    let mut decoder = StreamDecoder::default();
+    let mut content = Vec::new();
     for bytes in input.chunks(piece) {
         decoder.push(bytes);
         content.extend(decoder.decode().ok()?);

@@ -7,7 +7,8 @@ use placement::Rules;
 
 fuzz_target!(|input: &[u8]| {
     let mut parts = input.splitn(2, |&byte| byte == 0);
-    let (text, key) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let text = parts.next().unwrap_or_default();
+    let key = parts.next().unwrap_or_default();
     if let Ok(rules) = Rules::from_arguments(&[text]) {
         let again = Rules::parse(rules.as_str()).expect("the text of a list can be parsed");
         assert_eq!((again.as_str(), again.tag(key)), (rules.as_str(), rules.tag(key)));

@@ -15,7 +15,9 @@ fuzz_target!(|input: &[u8]| {
     let value_types = probabilistic::EXTENSION.types;
     let id = value_types[usize::from(*first) % value_types.len()].id.0.to_be_bytes();
     let policy = ModulePolicy { value_types, ..ModulePolicy::default() };
-    let Ok(LoadedValue::Extension(value)) = restore(&[HEADER, &id, fields, FOOTER].concat(), false, policy) else {
+    let Ok(LoadedValue::Extension(value)) =
+        restore(&[HEADER, &id, fields, FOOTER].concat(), false, policy)
+    else {
         return;
     };
     let dumped = payload::dump(&mut Encoder::new(true), SavedValue::Extension(&value));

@@ -9,8 +9,10 @@ type ParseResult = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 
 /// Feeds `input` in pieces of `step` bytes, removing each request from the front as a server does.
 fn run(input: &[u8], step: usize, limits: Limits) -> ParseResult {
-    let (mut parser, mut arguments) = (Parser::new(), Arguments::new());
-    let (mut buffer, mut requests) = (Vec::new(), Vec::new());
+    let mut parser = Parser::new();
+    let mut arguments = Arguments::new();
+    let mut buffer = Vec::new();
+    let mut requests = Vec::new();
     for piece in input.chunks(step) {
         buffer.extend_from_slice(piece);
         loop {

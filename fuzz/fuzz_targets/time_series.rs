@@ -18,7 +18,9 @@ fuzz_target!(|input: &[u8]| {
     let newest = value_types[0].id.0;
     let id = (newest - u64::from(*first) % ((newest & VERSION_MASK) + 1)).to_be_bytes();
     let policy = ModulePolicy { value_types, ..ModulePolicy::default() };
-    let Ok(LoadedValue::Extension(value)) = restore(&[HEADER, &id, fields, FOOTER].concat(), false, policy) else {
+    let Ok(LoadedValue::Extension(value)) =
+        restore(&[HEADER, &id, fields, FOOTER].concat(), false, policy)
+    else {
         return;
     };
     let dumped = payload::dump(&mut Encoder::new(true), SavedValue::Extension(&value));

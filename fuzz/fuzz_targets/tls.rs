@@ -9,7 +9,8 @@ use libfuzzer_sys::fuzz_target;
 use read_loop::Harness;
 use std::sync::LazyLock;
 use transport::tls::{
-    Acceptor, Authorities, ClientTlsOptions, Connector, Pair, ServerTlsOptions, ClientAuth, authority,
+    Acceptor, Authorities, ClientAuth, ClientTlsOptions, Connector, Pair, ServerTlsOptions,
+    authority,
 };
 use transport::{Read, Socket};
 

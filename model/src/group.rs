@@ -119,11 +119,14 @@ impl Model for GroupModel {
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
-        let (remaining, servers) = (state.remaining, &state.group.0);
+        let remaining = state.remaining;
+        let servers = &state.group.0;
         steps.extend(state.network.keys().copied().map(Step::Deliver));
         for (index, server) in servers.iter().enumerate() {
-            let (host, len) = (&server.host, server.host.log.len());
-            let (is_primary, is_member) = (host.tenure.is_some(), server.term() > 0);
+            let host = &server.host;
+            let len = server.host.log.len();
+            let is_primary = host.tenure.is_some();
+            let is_member = server.term() > 0;
             let is_voter = matches!(host.file, VoteFile::Voter(_));
             let possible = [
                 (Step::TimeOut(index), is_voter && !is_primary && server.term() <= remaining.terms),
@@ -225,17 +228,20 @@ impl GroupModel {
     }
 
     fn deliver(&self, state: &mut State, key: Key) {
-        let ((from, to, term, _), message) = (key, Arc::clone(&state.network[&key]));
+        let (from, to, term, _) = key;
+        let message = Arc::clone(&state.network[&key]);
         match &*message {
             Message::Vote(vote) => state.group.respond(to, from, vote),
             Message::Request(request) => {
-                let (mut request, host) = (request.clone(), &state.group.0[to].host);
+                let mut request = request.clone();
+                let host = &state.group.0[to].host;
                 if let RequestBody::Vote { position, .. } = &mut request.body
                     && self.breaks(Mutation::PositionByOffset)
                 {
                     position.term = host.position().term;
                 }
-                let (source, response) = (host.source, state.group.request(to, &request));
+                let source = host.source;
+                let response = state.group.request(to, &request);
                 if response.body == ResponseBody::Voted {
                     if self.breaks(Mutation::NoFencing) {
                         state.group.server(to).host.source = source;
@@ -291,7 +297,8 @@ impl GroupModel {
     fn finish_step(&self, state: &mut State, index: usize) {
         let server = state.group.server(index);
         server.forget_time();
-        let (term, host) = (server.term(), &mut server.host);
+        let term = server.term();
+        let host = &mut server.host;
         host.change = None;
         for (to, mut request) in host.outbox.drain(..) {
             let kind = match &mut request.body {

@@ -171,7 +171,8 @@ impl Model for MigrationModel {
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
         let Bounds { migrations, failovers, writes } = state.remaining;
         for (index, shard) in state.shards.iter().enumerate() {
-            let (last, is_committed) = (shard.last(), shard.log.len() == 1);
+            let last = shard.last();
+            let is_committed = shard.log.len() == 1;
             for slot in (0..SLOTS).filter(|&slot| last.owns(slot)) {
                 let is_held = shard.holding.is_some_and(|(_, held)| held == slot);
                 steps.extend((writes > 0 && !is_held).then_some(Step::Write(index, slot)));
@@ -211,15 +212,18 @@ impl Model for MigrationModel {
             Step::Copy(index, slot) => state.copy(index, slot)?,
             Step::Release(index) => {
                 let shard = &mut state.shards[index];
-                let ((name, slot), target) = (shard.holding.take()?, id(1 - index));
+                let (name, slot) = shard.holding.take()?;
+                let target = id(1 - index);
                 shard.append(shard.last().ledger.released(name, (target, target), &only(slot))?);
             }
             Step::Query(source, at) => {
                 let shard = &mut state.shards[source];
-                let (ledger, tenure) = (&shard.last().ledger, shard.tenure);
-                let (name, sequence) = (ledger.exports[at].name, ledger.exports[at].sequence);
-                let (concluded_below, is_first) =
-                    (ledger.concluded_below(), shard.connected.remove(&name));
+                let ledger = &shard.last().ledger;
+                let tenure = shard.tenure;
+                let name = ledger.exports[at].name;
+                let sequence = ledger.exports[at].sequence;
+                let concluded_below = ledger.concluded_below();
+                let is_first = shard.connected.remove(&name);
                 let question =
                     Question { source, tenure, name, sequence, concluded_below, is_first };
                 state.questions.insert(question);
@@ -248,7 +252,8 @@ impl Model for MigrationModel {
                 })
             }),
             Property::sometimes("a slot moves with its writes", |_, state: &State| {
-                let (source, target) = (&state.shards[0].log[0], &state.shards[1].log[0]);
+                let source = &state.shards[0].log[0];
+                let target = &state.shards[1].log[0];
                 target.owns(0) && target.writes[0] > 0 && !source.retains(0)
             }),
         ]
@@ -290,7 +295,8 @@ impl State {
         let source = &mut self.shards[index];
         source.holding = Some(migration);
         source.connected.insert(migration.0);
-        let (count, target) = (source.last().writes[slot], &mut self.shards[1 - index]);
+        let count = source.last().writes[slot];
+        let target = &mut self.shards[1 - index];
         let last = target.last();
         let is_importing = target.arrived.iter().any(|other| other.1 == slot);
         if last.owns(slot) || last.retains(slot) && last.writes[slot] > 0 || is_importing {

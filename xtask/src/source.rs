@@ -48,7 +48,8 @@ fn skip(input: &[char], at: usize) -> usize {
 }
 
 fn block_comment(input: &[char], start: usize) -> usize {
-    let (mut depth, mut at) = (0_usize, start);
+    let mut depth = 0_usize;
+    let mut at = start;
     while at < input.len() {
         match (input[at], input.get(at + 1)) {
             ('/', Some('*')) => (depth, at) = (depth + 1, at + 2),

@@ -121,11 +121,13 @@ fn main() -> ExitCode {
         Role::Cli => cli::run(&name, &rest),
         Role::Benchmark => benchmark::run(&name, &rest),
         Role::CheckRdb => {
-            let (modules, bar) = (bundle::registry().module_policy(), check::Bar::on_terminal());
+            let modules = bundle::registry().module_policy();
+            let bar = check::Bar::on_terminal();
             check::check_rdb(&name, &texts, modules, &mut std::io::stdout(), &bar)
         }
         Role::CheckAof => {
-            let (mut answers, bar) = (std::io::stdin().lock(), check::Bar::on_terminal());
+            let mut answers = std::io::stdin().lock();
+            let bar = check::Bar::on_terminal();
             check::check_aof(&name, &texts, &mut answers, &mut std::io::stdout(), &bar)
         }
         Role::Up => up::main(&rest),

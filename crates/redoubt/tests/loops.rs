@@ -208,7 +208,8 @@ fn held_replies_are_not_sent_when_the_event_loop_stops() {
     let _clock = exclusive_clock();
     let server = Server::start();
     server.node.role().barrier().publish(Watermark::Appended, Some(Offset(0)));
-    let (mut writes, mut reads) = (server.connect(), server.connect());
+    let mut writes = server.connect();
+    let mut reads = server.connect();
     writes.write_all(b"set k v\r\n").unwrap();
     base::poll::until(|| {
         let mut reply = [0; 4];
@@ -222,7 +223,8 @@ fn held_replies_are_not_sent_when_the_event_loop_stops() {
 
 /// Sends a command and returns its reply.
 fn ask(server: &Server, line: &str) -> String {
-    let (mut stream, mut reply) = (server.connect(), Vec::new());
+    let mut stream = server.connect();
+    let mut reply = Vec::new();
     stream.write_all(format!("{line}\r\nquit\r\n").as_bytes()).unwrap();
     stream.read_to_end(&mut reply).unwrap();
     String::from_utf8_lossy(&reply).strip_suffix("+OK\r\n").unwrap().to_owned()
@@ -239,7 +241,8 @@ fn a_full_disk_stops_only_writes() {
             let what = format!("{policy:?}, {fault:?}");
             let disk = MemoryDisk::default();
             let server = Server::with_file(policy, &disk);
-            let (mut reads, mut writes) = (server.connect(), server.connect());
+            let mut reads = server.connect();
+            let mut writes = server.connect();
             expect(&mut reads, "set k v\r\n", "+OK\r\n");
             disk.set_fault(Some(fault));
             writes.write_all(b"set k w\r\nget k\r\n").unwrap();
@@ -262,7 +265,8 @@ fn a_write_that_never_reaches_the_disk_closes_its_connection_without_a_reply() {
     let disk = MemoryDisk::default();
     let server = Server::with_file(AppendFsync::Always, &disk);
     disk.set_fault(Some(Fault::Full));
-    let (mut reads, mut writes) = (server.connect(), server.connect());
+    let mut reads = server.connect();
+    let mut writes = server.connect();
     writes.write_all(b"set k v\r\n").unwrap();
     server.wait_for_refusal();
     let ended = std::thread::spawn(move || writes.read(&mut [0; 8]));
@@ -281,7 +285,8 @@ fn a_hung_disk_stops_only_writes() {
     let _clock = exclusive_clock();
     let disk = MemoryDisk::default();
     let server = Server::with_file(AppendFsync::Always, &disk);
-    let (mut reads, mut writes) = (server.connect(), server.connect());
+    let mut reads = server.connect();
+    let mut writes = server.connect();
     expect(&mut reads, "set k v\r\n", "+OK\r\n");
     disk.hold_syncs(Some(".incr"));
     writes.write_all(b"set k w\r\n").unwrap();

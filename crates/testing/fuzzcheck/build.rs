@@ -7,7 +7,8 @@ const DIRECTORY: &str = "../../../fuzz/fuzz_targets";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={DIRECTORY}");
-    let (mut modules, mut list) = (String::new(), String::new());
+    let mut modules = String::new();
+    let mut list = String::new();
     for entry in fs::read_dir(fs::canonicalize(DIRECTORY)?)? {
         let entry = entry?;
         if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".rs") {

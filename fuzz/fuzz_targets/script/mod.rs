@@ -1,7 +1,7 @@
 //! Runs a script in one Lua state that all inputs share.
 
 use resp::{Protocol, Writer};
-use scripting::{Host, Level, Options, Scripts, Targets, CommandArgs};
+use scripting::{CommandArgs, Host, Level, Options, Scripts, Targets};
 use std::cell::RefCell;
 
 thread_local! {

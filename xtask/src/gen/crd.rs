@@ -91,7 +91,8 @@ fn fields(page: &mut String, prefix: &str, parent: &Value) -> fmt::Result {
         for keyword in CONSTRAINTS {
             constraints.extend(field.get(keyword).map(|value| format!("{keyword}: `{value}`")));
         }
-        let (kind, constraints) = (type_name(field), cell(&constraints.join("; ")));
+        let kind = type_name(field);
+        let constraints = cell(&constraints.join("; "));
         let description = cell(field["description"].as_str().unwrap_or_default());
         writeln!(page, "| `{prefix}{name}` | {kind} | {constraints} | {description} |")?;
         fields(page, &format!("{prefix}{name}."), field)?;

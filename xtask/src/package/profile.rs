@@ -107,7 +107,8 @@ fn fits(profile: &[u8], library: &Path) -> Outcome<bool> {
 
 /// Finds the mangled name of [`WITNESS`] in a library or a profile, such as `net.0123456789abcdef-cgu`.
 fn name_in(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (before, behind) = (format!("{WITNESS}."), b"-cgu");
+    let before = format!("{WITNESS}.");
+    let behind = b"-cgu";
     // The hash has no leading zeros.
     let lens = (8..=16).rev().map(|digits| before.len() + digits + behind.len());
     lens.flat_map(|len| bytes.windows(len))

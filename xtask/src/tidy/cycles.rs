@@ -76,7 +76,8 @@ impl Crate {
     /// Returns the largest strongly connected component of `files`, ignoring the edge `without`.
     fn largest_cycle(&self, files: &[usize], without: Option<(usize, usize)>) -> Vec<usize> {
         let reached_from = |start: usize| {
-            let (mut seen, mut left) = (BTreeSet::new(), vec![start]);
+            let mut seen = BTreeSet::new();
+            let mut left = vec![start];
             while let Some(from) = left.pop() {
                 for &(_, to) in self.uses.range((from, 0)..(from + 1, 0)).map(|(use_, _)| use_) {
                     if without != Some((from, to)) && files.contains(&to) && seen.insert(to) {
@@ -98,7 +99,8 @@ impl Crate {
 
 /// Returns `masked` without its test-only code.
 fn without_tests(masked: &str) -> String {
-    let (mut code, mut from) = (String::with_capacity(masked.len()), 0);
+    let mut code = String::with_capacity(masked.len());
+    let mut from = 0;
     for part in source::test_parts(masked) {
         if part.start >= from {
             code.push_str(&masked[from..part.start]);
@@ -166,7 +168,8 @@ fn findings(name: &str, graph: &Crate) -> Option<String> {
         let (from, to) = (short(&from), short(&to));
         format!("; cheapest to remove: {from} -> {to} ({places} x), which leaves {left}")
     });
-    let (len, names) = (cycle.len(), names.join(" "));
+    let len = cycle.len();
+    let names = names.join(" ");
     Some(format!(
         "{name}: {len} files form a dependency cycle, the limit is {FILES_MAX}: {names}{advice}"
     ))
@@ -177,7 +180,8 @@ mod tests {
     use super::*;
 
     fn file(name: &str, text: &str) -> File {
-        let (name, text) = (format!("crates/one/src/{name}.rs"), text.to_owned());
+        let name = format!("crates/one/src/{name}.rs");
+        let text = text.to_owned();
         File { masked: Some(source::mask(&text)), name, text }
     }
 

@@ -74,7 +74,8 @@ fn mask_fences(text: &str) -> String {
 
 /// Removes the code spans from a paragraph, except for their line breaks.
 fn mask_spans(paragraph: &str) -> String {
-    let (mut masked, mut rest) = (String::new(), paragraph);
+    let mut masked = String::new();
+    let mut rest = paragraph;
     while let Some(start) = rest.find('`') {
         masked.push_str(&rest[..start]);
         let after = rest[start..].trim_start_matches('`');
@@ -114,7 +115,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
     for line in text.lines().filter(|line| line.starts_with('#')) {
         let Some(heading) = line.trim_start_matches('#').strip_prefix(' ') else { continue };
         let slug = slug(heading);
-        let (mut anchor, mut repeats) = (slug.clone(), 0);
+        let mut anchor = slug.clone();
+        let mut repeats = 0;
         while !anchors.insert(anchor) {
             repeats += 1;
             anchor = format!("{slug}-{repeats}");

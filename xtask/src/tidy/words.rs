@@ -197,8 +197,8 @@ mod tests {
             let count = |root: &str, name, text| {
                 check(&[file("a/src/lib.rs", root), file(name, text)]).len()
             };
-            let (inline, declared) =
-                (format!("#[cfg(test)]\nmod b {{ {code} }}"), "#[cfg(test)]\nmod b;");
+            let inline = format!("#[cfg(test)]\nmod b {{ {code} }}");
+            let declared = "#[cfg(test)]\nmod b;";
             assert_eq!(count(declared, "a/src/bc.rs", &code), 0, "{statement}");
             assert_eq!(count(declared, "a/src/b.rs", &code), findings, "{statement}");
             assert_eq!(count("", "a/tests/b.rs", &code), findings, "{statement}");

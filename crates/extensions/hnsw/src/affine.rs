@@ -145,7 +145,8 @@ mod tests {
             let [left, right] = [7, 11].map(|period| {
                 (0..70).map(|at| offset + f64::from(at % period)).collect::<Vec<_>>()
             });
-            let (product, squares) = (dot(&left, &right), (dot(&left, &left), dot(&right, &right)));
+            let product = dot(&left, &right);
+            let squares = (dot(&left, &left), dot(&right, &right));
             for (metric, expected) in [
                 (Metric::L2, squares.0 + squares.1 - 2.0 * product),
                 (Metric::InnerProduct, 1.0 - product),

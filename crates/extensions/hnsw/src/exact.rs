@@ -221,7 +221,8 @@ mod tests {
         let right: Vec<f64> = (0..70).map(|at| f64::from(at % 11)).collect();
         let dot =
             |one: &[f64], other: &[f64]| one.iter().zip(other).map(|(a, b)| a * b).sum::<f64>();
-        let (product, squares) = (dot(&left, &right), (dot(&left, &left), dot(&right, &right)));
+        let product = dot(&left, &right);
+        let squares = (dot(&left, &left), dot(&right, &right));
         for element in [Float32, Float64, Bfloat16, Float16, Int8, Uint8] {
             for (metric, expected) in [
                 (Metric::L2, squares.0 + squares.1 - 2.0 * product),

@@ -130,7 +130,9 @@ impl Space {
 
     /// Returns an approximation of the original values. Binary components are 1 or -1.
     pub fn decode(self, vector: Vector<&[u8]>) -> Vec<f32> {
-        let (norm, range, bytes) = (vector.norm(), vector.range(), vector.components());
+        let norm = vector.norm();
+        let range = vector.range();
+        let bytes = vector.components();
         let value = |at: usize| match self.quantization {
             Quantization::None => f32::from_le_bytes(bytes.as_chunks().0[at]) * norm,
             Quantization::Q8 => f32::from(bytes[at].cast_signed()) * range / Q8_MAX * norm,
@@ -141,7 +143,8 @@ impl Space {
 
     /// Returns the cosine distance, from 0 to 2. A vector that is not finite is at distance 2 from all others.
     pub fn distance(self, left: Vector<&[u8]>, right: Vector<&[u8]>) -> f32 {
-        let (one, other) = (left.components(), right.components());
+        let one = left.components();
+        let other = right.components();
         let distance = match self.quantization {
             Quantization::None => 1.0 - distance::dot_f32(one, other),
             Quantization::Q8 => {

@@ -28,7 +28,8 @@ fn sized<'a>(input: &mut &'a [u8], counted: usize) -> Option<&'a [u8]> {
 
 fn container(input: &mut &[u8], out: &mut Vec<u8>, shape: Shape, depth: usize) -> Option<()> {
     let input = &mut sized(input, 4).filter(|_| depth < DEPTH_LIMIT)?;
-    let (start, mut count) = (packed::open(out), 0);
+    let start = packed::open(out);
+    let mut count = 0;
     while let Some(&kind) = input.split_off_first() {
         let name = std::ffi::CStr::from_bytes_until_nul(input).ok()?.to_str().ok()?;
         input.split_off(..=name.len())?;

@@ -134,7 +134,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn container(&mut self, major: u8, count: u64, depth: usize) -> Option<()> {
-        let (start, count) = (packed::open(&mut self.out), usize::try_from(count).ok()?);
+        let start = packed::open(&mut self.out);
+        let count = usize::try_from(count).ok()?;
         for _ in 0..count {
             if major == MAP {
                 let (TEXT, _, len) = self.head()? else { return None };
@@ -160,7 +161,8 @@ impl<'a> Decoder<'a> {
             64 | 69..=72 | 77..=79 => 1 << (tag & 3),
             _ => precision?.width(),
         };
-        let (start, elements) = (packed::open(&mut self.out), bytes.chunks_exact(width));
+        let start = packed::open(&mut self.out);
+        let elements = bytes.chunks_exact(width);
         if !elements.remainder().is_empty() {
             return None;
         }

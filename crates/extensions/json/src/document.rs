@@ -169,7 +169,8 @@ impl Document {
         let len = old.len() - range.len() + items.len();
         let shape = shape_with(old.shape(), items, range.len() == old.len());
         if shape != old.shape() {
-            let (before, after) = (old.items().take(range.start), old.items_from(range.end));
+            let before = old.items().take(range.start);
+            let after = old.items_from(range.end);
             let mut bytes = Vec::new();
             let start = packed::open(&mut bytes);
             for (name, value) in before.chain(items.iter().copied()).chain(after) {

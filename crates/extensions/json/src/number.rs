@@ -153,7 +153,8 @@ impl Precision {
 }
 
 fn half_bits(number: f32) -> u32 {
-    let (sign, size) = (number.to_bits() >> 16 & 0x8000, number.abs());
+    let sign = number.to_bits() >> 16 & 0x8000;
+    let size = number.abs();
     let bits = size.to_bits();
     sign | if size < 1024.0 * F16_STEP {
         (size / F16_STEP).round_ties_even() as u32

@@ -174,9 +174,11 @@ pub(crate) fn open(out: &mut Vec<u8>) -> usize {
 
 /// Finishes the container at `start`, whose `count` items end at the end of `out`.
 pub(crate) fn close(out: &mut Vec<u8>, start: usize, shape: Shape, count: usize) {
-    let (body, end) = (start + HEADER_BYTES_MIN, out.len());
+    let body = start + HEADER_BYTES_MIN;
+    let end = out.len();
     push_header(out, shape, end - body, count);
-    let (mut header, len) = ([0; 21], out.len() - end);
+    let mut header = [0; 21];
+    let len = out.len() - end;
     header[..len].copy_from_slice(&out[end..]);
     if len > HEADER_BYTES_MIN {
         out.copy_within(body..end, start + len);
@@ -187,7 +189,8 @@ pub(crate) fn close(out: &mut Vec<u8>, start: usize, shape: Shape, count: usize)
 
 /// Finishes an array of numbers, written with their tags, as a typed array.
 pub(crate) fn close_typed(out: &mut Vec<u8>, start: usize, precision: Precision, count: usize) {
-    let (tagged, shape) = (out.split_off(start + HEADER_BYTES_MIN), Shape::Typed(precision));
+    let tagged = out.split_off(start + HEADER_BYTES_MIN);
+    let shape = Shape::Typed(precision);
     for (_, value) in Items::packed(Shape::Array, &tagged) {
         push_item(out, shape, &[], value);
     }

@@ -141,7 +141,9 @@ impl<'a> Parser<'a> {
     }
 
     fn array(&mut self, depth: usize) -> Result<(), Problem> {
-        let (start, mut count, mut precision) = (packed::open(&mut self.out), 0, self.precision);
+        let start = packed::open(&mut self.out);
+        let mut count = 0;
+        let mut precision = self.precision;
         while !self.accept(b']') {
             self.peek().ok_or(Problem::End("a list"))?;
             if count > 0 {
@@ -179,7 +181,8 @@ impl<'a> Parser<'a> {
     }
 
     fn object(&mut self, depth: usize) -> Result<(), Problem> {
-        let (start, mut count) = (packed::open(&mut self.out), 0);
+        let start = packed::open(&mut self.out);
+        let mut count = 0;
         while !self.accept(b'}') {
             self.peek().ok_or(Problem::End("an object"))?;
             if count > 0 {
@@ -269,7 +272,8 @@ impl<'a> Parser<'a> {
 
     /// Parses a number whose first byte has been consumed.
     fn number(&mut self, first: u8) -> Result<Number, Problem> {
-        let (start, is_negative) = (self.at - 1, first == b'-');
+        let start = self.at - 1;
+        let is_negative = first == b'-';
         self.at -= usize::from(!is_negative);
         if let [b'0', b'0'..=b'9', ..] = self.rest() {
             self.at += 2;

@@ -153,7 +153,8 @@ pub(crate) fn update<'a>(
             apply(keys, key, plan).map(|()| true)
         };
     }
-    let (mut document, mut is_edited) = (Document::from(root), false);
+    let mut document = Document::from(root);
+    let mut is_edited = false;
     let size_max = document.size().saturating_add(growth_max);
     for (index, location) in locations.iter().enumerate() {
         let root = document.root();

@@ -72,7 +72,8 @@ impl Chunk {
 
 impl Tree {
     pub(crate) fn new<'a>(shape: Shape, items: impl Iterator<Item = Item<'a>>) -> Tree {
-        let (names, chunks) = (NameIndex::default(), Vec::new());
+        let names = NameIndex::default();
+        let chunks = Vec::new();
         let mut tree =
             Tree { shape, len: 0, chunks, chunk_bytes: 0, names, may_have_typed_array: false };
         tree.splice(0..0, items);

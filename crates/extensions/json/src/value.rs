@@ -308,7 +308,8 @@ fn take_value<'a>(bytes: &mut &'a [u8]) -> Value<'a> {
         packed::FLOAT => Value::Number(Number::Float(f64::from_bits(word(bytes)))),
         packed::STRING => Value::String(take_sized(bytes)),
         tag => {
-            let (size, len) = (take_len(bytes), take_len(bytes));
+            let size = take_len(bytes);
+            let len = take_len(bytes);
             let bytes = take(bytes, size);
             Value::of_storage(Storage::Packed { shape: Shape::of_tag(tag), len, bytes })
         }

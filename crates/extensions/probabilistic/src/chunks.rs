@@ -122,9 +122,11 @@ mod tests {
         let mut random = Random::from_seed(1);
         let mut below = |bound: usize| usize::try_from(random.below(bound as u64)).unwrap();
         for len in [8, CHUNK_BYTES, CHUNK_BYTES + 8, 3 * CHUNK_BYTES] {
-            let (mut chunks, mut model) = (Chunks::zeroed(len), vec![0; len]);
+            let mut chunks = Chunks::zeroed(len);
+            let mut model = vec![0; len];
             for round in 0..100_u8 {
-                let (at, bytes) = (below(len), vec![round; below(len)]);
+                let at = below(len);
+                let bytes = vec![round; below(len)];
                 let target = model.get_mut(at..at + bytes.len());
                 assert_eq!(chunks.write(at, &bytes), target.is_some());
                 if let Some(target) = target {

@@ -43,7 +43,9 @@ const COMMANDS_LEN: usize =
 /// The commands of all groups.
 const COMMANDS: [&Command; COMMANDS_LEN] = {
     let mut all = [&GROUPS[0][0]; COMMANDS_LEN];
-    let (mut at, mut group, mut within) = (0, 0, 0);
+    let mut at = 0;
+    let mut group = 0;
+    let mut within = 0;
     while at < COMMANDS_LEN {
         all[at] = &GROUPS[group][within];
         (at, within) = (at + 1, within + 1);

@@ -72,7 +72,8 @@ fn filled() -> TestNode {
 
 #[test]
 fn commands_and_payloads_give_the_values_of_redis() {
-    let (mut created, mut restored) = (filled(), empty());
+    let mut created = filled();
+    let mut restored = empty();
     for (key, _, payload) in SAMPLES {
         assert_eq!(restored.restore(key, payload), "OK");
         created.check_round_trip(key);
@@ -142,7 +143,8 @@ fn growth_beyond_maxmemory_is_refused_on_replicas_too() {
 fn scandump_copies_a_filter() {
     let mut node = filled();
     for (prefix, key) in [("bf", "bloom"), ("cf", "cuckoo")] {
-        let (scan, load) = (format!("{prefix}.scandump"), format!("{prefix}.loadchunk"));
+        let scan = format!("{prefix}.scandump");
+        let load = format!("{prefix}.loadchunk");
         let mut cursor = "0".to_owned();
         node.line("del copy");
         loop {
@@ -192,7 +194,9 @@ fn a_large_table_survives_a_round_trip() {
 
 #[test]
 fn a_cuckoo_filter_misses_no_item_that_it_holds() {
-    let (mut node, mut random, mut held) = (empty(), Random::from_seed(1), Vec::new());
+    let mut node = empty();
+    let mut random = Random::from_seed(1);
+    let mut held = Vec::new();
     node.table(&[("cf.reserve k 32 expansion 2", "OK")]);
     for round in 0..1200_u64 {
         if !held.is_empty() && random.below(1200) < round {
@@ -210,7 +214,8 @@ fn a_cuckoo_filter_misses_no_item_that_it_holds() {
 
 #[test]
 fn replicas_stay_equal_despite_settings_reads_and_snapshots() {
-    let (mut node, mut random) = (filled(), Random::from_seed(2));
+    let mut node = filled();
+    let mut random = Random::from_seed(2);
     node.check("config set bf-initial-size 7 bf-error-rate 0.2 cf-bucket-size 4", "+OK\r\n");
     let mut write = |node: &mut TestNode| {
         for _ in 0..150 {
@@ -237,7 +242,8 @@ fn replicas_stay_equal_despite_settings_reads_and_snapshots() {
 
 #[test]
 fn digests_with_weights_beyond_the_precision_of_doubles_are_restored_exactly() {
-    let (mut node, mut restored) = (empty(), empty());
+    let mut node = empty();
+    let mut restored = empty();
     node.table(&[("tdigest.create a", "OK"), ("tdigest.create b compression 20", "OK")]);
     for round in 0..100 {
         let (target, source) = if round % 2 == 0 { ("a", "b") } else { ("b", "a") };

@@ -109,7 +109,8 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     /// Derives which columns are read at which point.
     fn analyze(mut self) -> Pipeline {
-        let ((own, rest), mut used) = (self.split(), Vec::new());
+        let (own, rest) = self.split();
+        let mut used = Vec::new();
         for step in own.iter().chain(rest.first()) {
             match step {
                 Step::Apply(expression, column) => {

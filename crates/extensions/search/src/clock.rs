@@ -77,7 +77,8 @@ impl<'a> Clock<'a> {
         began_us: u64,
         budget: &'a Budget<'a>,
     ) -> Clock<'a> {
-        let (allowance, timeout_us) = (Allowance::Request(budget), timeout_ms.saturating_mul(1000));
+        let allowance = Allowance::Request(budget);
+        let timeout_us = timeout_ms.saturating_mul(1000);
         let clock = Clock { allowance, timeout_us, began_us, ..Clock::unlimited(thread) };
         clock.restart();
         clock
@@ -166,7 +167,8 @@ impl<'a> Clock<'a> {
 
     #[cold]
     fn check(&self) -> Result<()> {
-        let (work, is_over) = (self.work.replace(0), self.is_over());
+        let work = self.work.replace(0);
+        let is_over = self.is_over();
         match (&self.allowance, self.thread) {
             (Allowance::Unlimited, _) => {}
             (Allowance::Fixed(left), _) => {

@@ -182,20 +182,20 @@ impl Shards<'_> {
     }
 
     fn change(&self, waiter: Arc<Waiter>, permissions: &Permissions) {
-        let (db, words) = (
-            waiter.db,
-            waiter
-                .request
-                .request()
-                .arguments()
-                .iter()
-                .map(|word| word.to_vec())
-                .collect::<Vec<_>>(),
-        );
+        let db = waiter.db;
+        let words = waiter
+            .request
+            .request()
+            .arguments()
+            .iter()
+            .map(|word| word.to_vec())
+            .collect::<Vec<_>>();
         workers::answer(self.node, waiter, |_, out| {
-            let (owners, all) = (catalog_exchange::owners(self.node), self.all());
+            let owners = catalog_exchange::owners(self.node);
+            let all = self.all();
             self.reconcile(&all, None)?;
-            let (mut catalog, command) = (self.state.catalog.lock().clone(), borrowed(&words));
+            let mut catalog = self.state.catalog.lock().clone();
+            let command = borrowed(&words);
             permissions.check_change(self.node, &catalog, db, &command)?;
             let purged = catalog.purged_by(db, &command)?;
             // The owner does not check the user, so it must not receive a command for an index that is only being created.

@@ -55,7 +55,8 @@ impl<'a> Target<'a> {
     fn find(cx: &mut Context<'a>, args: &mut Args<'_>) -> Result<Option<Target<'a>>> {
         // This starts the measurement of the request's memory.
         cx.budget.check()?;
-        let (state, name) = (State::of(cx.node)?, args.bytes()?);
+        let state = State::of(cx.node)?;
+        let name = args.bytes()?;
         match state.index(cx.keys.db, name) {
             Some(index) => Ok(Some(Target {
                 index,
@@ -89,7 +90,8 @@ fn query<Q: Query + 'static>(
     args: &mut Args<'_>,
     parse: fn(&Target<'_>, Arguments<'_>) -> Result<Q>,
 ) -> CommandResult {
-    let (request, words) = (args.request(), args.request().arguments());
+    let request = args.request();
+    let words = args.request().arguments();
     let Some(target) = Target::find(cx, args)? else { return Ok(()) };
     let mut arguments = Arguments(&words[2..]);
     let round =

@@ -72,10 +72,8 @@ impl CursorOptions {
     ) -> Result<CursorOptions> {
         let memory = usize::try_from(settings.maxmemory.get()).ok().filter(|&bytes| bytes > 0);
         let bytes_max = memory.map_or(usize::MAX, |bytes| bytes / MEMORY_RATIO);
-        let (idle_max, open_max) = (
-            settings::number(settings, settings::CURSOR_IDLE) as u64,
-            settings::number(settings, settings::CURSORS),
-        );
+        let idle_max = settings::number(settings, settings::CURSOR_IDLE) as u64;
+        let open_max = settings::number(settings, settings::CURSORS);
         let mut options = CursorOptions {
             index: Arc::downgrade(index),
             count: COUNT_DEFAULT,
@@ -237,7 +235,8 @@ impl Cursors {
 
     /// Releases the snapshots of dropped indexes, and the largest one if all retain too much of what writes have replaced.
     pub(crate) fn release_snapshots(&self) {
-        let (mut released, mut all) = (Vec::new(), self.0.lock());
+        let mut released = Vec::new();
+        let mut all = self.0.lock();
         let bytes: usize = all.values().map(|one| one.heap_bytes() + one.retained_bytes()).sum();
         let is_over = |one: &&mut Cursor| bytes > one.options.bytes_max && one.retained_bytes() > 0;
         if let Some(largest) =

@@ -108,7 +108,8 @@ pub(crate) fn execute(
             scope: Arc::new(Scope { coverage: coverage.clone(), permissions }),
             round,
         };
-        let (thread, start) = (state.thread_of(cx), cx.reply.position());
+        let thread = state.thread_of(cx);
+        let start = cx.reply.position();
         cx.unlock_shards();
         let result = job.run(cx.budget, thread, Some(cx.now), &mut cx.reply);
         if result.is_err() {
@@ -136,11 +137,11 @@ impl Parsed {
         out: &mut Writer<'_>,
     ) -> Result<()> {
         budget.check()?;
-        let (query, clock) = (&self.query, |timeout_ms| {
-            Clock::new(Thread::Batch, timeout_ms, self.began_us, budget)
-        });
-        let (timed, start, mut table) =
-            (clock(query.timeout_ms()), out.position(), Table { round, ..Table::default() });
+        let query = &self.query;
+        let clock = |timeout_ms| Clock::new(Thread::Batch, timeout_ms, self.began_us, budget);
+        let timed = clock(query.timeout_ms());
+        let start = out.position();
+        let mut table = Table { round, ..Table::default() };
         let appended = parts.iter().try_for_each(|part| table.append(part, &timed));
         match appended.and_then(|()| query.reply(table, &timed, out)) {
             Err(Error::TimedOut) => {
@@ -210,7 +211,9 @@ impl Job {
         out: &mut Writer<'_>,
     ) -> Result<()> {
         budget.check()?;
-        let (node, start, query) = (budget.node(), out.position(), &self.parsed.query);
+        let node = budget.node();
+        let start = out.position();
+        let query = &self.parsed.query;
         let has_warnings = query.has_warnings(out.is_resp3());
         let clock = |timeout_ms| Clock::new(thread, timeout_ms, self.parsed.began_us, budget);
         for _ in 0..=RESTARTS_MAX {
@@ -241,7 +244,8 @@ impl Job {
     }
 
     fn collect(&self, run: &Run<'_>, has_warnings: bool) -> Result<Table> {
-        let (mut table, warnings) = (self.parsed.query.collect(run)?, run.warnings.take());
+        let mut table = self.parsed.query.collect(run)?;
+        let warnings = run.warnings.take();
         if let Some(warning) = warnings.first() {
             State::of(run.node)?.incomplete_results.fetch_add(1, Ordering::Relaxed);
             if !has_warnings {

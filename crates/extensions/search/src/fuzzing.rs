@@ -88,7 +88,8 @@ mod tests {
             for _ in 0..CORRUPTIONS {
                 let mut input = sample.to_vec();
                 for _ in 0..=below(3) {
-                    let (at, other) = (below(input.len() + 1), samples[below(samples.len())]);
+                    let at = below(input.len() + 1);
+                    let other = samples[below(samples.len())];
                     let end = input.len().min(at + below(3));
                     let piece = &other[below(other.len())..];
                     if below(4) == 0 {

@@ -107,7 +107,8 @@ impl Indexer {
         self.active.retain(|name| {
             let Some(index) = indexes.all.get(name) else { return false };
             // The waker is set first, so that a change during the maintenance is not missed.
-            let (sender, name) = (self.wakeups.0.clone(), name.clone());
+            let sender = self.wakeups.0.clone();
+            let name = name.clone();
             index.set_waker(move || _ = sender.send(name));
             // Without this thread, writes to all indexes would wait forever.
             let Ok(activity) = catch_unwind(AssertUnwindSafe(|| index.maintain(node, &interlude)))

@@ -199,7 +199,9 @@ impl Node {
         definition: &Definition,
         includes_new_fields: impl Fn() -> bool,
     ) -> usize {
-        let (mut count, mut mask, mut has_plain_word) = (0, 0, false);
+        let mut count = 0;
+        let mut mask = 0;
+        let mut has_plain_word = false;
         self.walk(&mut |node| {
             match &node.kind {
                 Kind::Term(_) | Kind::Expansion(_) | Kind::Pattern(_)

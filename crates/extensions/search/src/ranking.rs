@@ -59,8 +59,8 @@ impl Top {
 
     /// Returns the order of the entries.
     fn order(&self) -> impl Fn(&(Keys, Hit), &(Keys, Hit)) -> Ordering + use<> {
-        let (descends, is_newest_first): (SmallVec<[bool; 8]>, _) =
-            (self.keys.iter().map(|key| key.1).collect(), self.is_newest_first);
+        let descends: SmallVec<[bool; 8]> = self.keys.iter().map(|key| key.1).collect();
+        let is_newest_first = self.is_newest_first;
         move |one, other| {
             let mut orders = one
                 .0
@@ -134,9 +134,10 @@ impl Top {
         part: u16,
         hits: &Hits,
     ) -> Result<()> {
-        let (clock, first) =
-            (reader.matcher.clock, self.keys.first().map(|key| (&sources[key.0], key.1)));
-        let (is_score, sign) = (matches!(first, Some((Source::Score, _))), self.sign());
+        let clock = reader.matcher.clock;
+        let first = self.keys.first().map(|key| (&sources[key.0], key.1));
+        let is_score = matches!(first, Some((Source::Score, _)));
+        let sign = self.sign();
         let numbers = first.and_then(|(source, _)| reader.numbers(source, part));
         let texts =
             first.and_then(|(source, descends)| Some((reader.texts(source, part)?, descends)));
@@ -215,7 +216,8 @@ impl Top {
         sources: &[Source],
         counts: bool,
     ) -> Result<usize> {
-        let (Reader { matcher, plan, .. }, mut total) = (reader, 0);
+        let Reader { matcher, plan, .. } = reader;
+        let mut total = 0;
         let is_dense = plan.cost() >= matcher.view.len / PROBED_SPARSITY_MAX;
         if self.count > 0
             && is_dense
@@ -239,7 +241,8 @@ impl Top {
     /// false, and retains nothing, if there is no such column or too few matches have a value in it.
     fn probe(&mut self, reader: &Reader<'_>, sources: &[Source]) -> Result<bool> {
         let Some(&(column, descends)) = self.keys.first() else { return Ok(false) };
-        let (matcher, sign) = (&reader.matcher, self.sign());
+        let matcher = &reader.matcher;
+        let sign = self.sign();
         let sorted = |part| {
             let numbers = reader.numbers(&sources[column], part)?;
             Some((
@@ -280,7 +283,8 @@ impl Top {
         part: u16,
         numbers: &Numbers,
     ) -> Result<()> {
-        let (sign, len) = (self.sign(), numbers.len());
+        let sign = self.sign();
+        let len = numbers.len();
         // Equal values are in the order of their documents, which is not always the order of the result.
         let has_ordered_ties = (sign > 0.0) == self.is_newest_first;
         let mut entries = (0..len).filter_map(|step| {

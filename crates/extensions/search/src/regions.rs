@@ -111,8 +111,8 @@ impl DefinitionSource for State {
     }
 
     fn install(&self, keyspace: &Keyspace, contents: &Contents) -> Installation {
-        let (mut catalog, mut installation) =
-            (self.catalog.lock().clone(), Installation::default());
+        let mut catalog = self.catalog.lock().clone();
+        let mut installation = Installation::default();
         let mut steps = catalog_of(contents, &catalog, &mut installation).steps_from(&catalog);
         if steps.is_empty() {
             return installation;

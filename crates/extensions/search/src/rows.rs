@@ -163,7 +163,8 @@ impl<'a> Reader<'a> {
         columns: impl Iterator<Item = (&'s Source, usize)>,
         row: &mut [Value],
     ) -> Result<()> {
-        let (clock, mut unread) = (self.matcher.clock, SmallVec::<[_; 4]>::new());
+        let clock = self.matcher.clock;
+        let mut unread = SmallVec::<[_; 4]>::new();
         for (source, column) in columns {
             clock.spend(2)?;
             match self.indexed(source, hit)? {
@@ -239,7 +240,8 @@ impl<'a> Reader<'a> {
     /// Returns the value of `source`, or `None` if only the document has it.
     #[inline]
     fn indexed(&self, source: &Source, hit: Hit) -> Result<Option<Value>> {
-        let (Position { part, document }, matcher) = (hit.position, &self.matcher);
+        let Position { part, document } = hit.position;
+        let matcher = &self.matcher;
         let live = |field: usize| {
             self.column(part, field).filter(|_| !matcher.has_expired(hit.position, Some(field)))
         };
@@ -276,9 +278,11 @@ impl<'a> Reader<'a> {
 
     /// Returns the value of a field from its copy, or `None` if there is none.
     fn copy(&self, source: &FieldSource, position: Position) -> Option<Value> {
-        let (field, matcher) = (source.position?, &self.matcher);
+        let field = source.position?;
+        let matcher = &self.matcher;
         let column = self.column(position.part, field)?;
-        let (format, number) = (matcher.options.format, column.numbers.first(position.document));
+        let format = matcher.options.format;
+        let number = column.numbers.first(position.document);
         match (column.copies.get(position.document), number) {
             _ if matcher.has_expired(position, Some(field)) => Some(Value::Missing),
             (Text::Absent, _) => Some(Value::Missing),
@@ -309,8 +313,8 @@ impl<'a> Reader<'a> {
         load: impl FnOnce() -> Option<Value>,
     ) -> Option<Value> {
         let code = texts.codes.get(position.document.into());
-        let (tag, mut cache) =
-            ((id as u64) << 48 | u64::from(position.part) << 32 | code, self.cache.borrow_mut());
+        let tag = (id as u64) << 48 | u64::from(position.part) << 32 | code;
+        let mut cache = self.cache.borrow_mut();
         let Some(entry) = cache
             .get_mut((code as usize + 331 * id) % CACHE_ENTRIES)
             .filter(|_| bytes <= CACHED_BYTES_MAX)
@@ -336,7 +340,8 @@ impl<'a> Reader<'a> {
     }
 
     fn value(&self, document: Document<'_>, source: &Source) -> Result<Value> {
-        let (Run { now, clock, .. }, format) = (self.run, self.matcher.options.format);
+        let Run { now, clock, .. } = self.run;
+        let format = self.matcher.options.format;
         if let Source::Field(field) = source {
             return Ok(field.convert(field.locator.load(document, *now, format, clock)?));
         }

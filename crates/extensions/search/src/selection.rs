@@ -204,7 +204,8 @@ impl Common {
 
     /// Parses and expands a query.
     pub(crate) fn select(&self, text: &[u8], clock: &Clock<'_>) -> Result<Selection> {
-        let (definition, keeps_stop_words) = (&*self.definition, self.keeps_stop_words);
+        let definition = &*self.definition;
+        let keeps_stop_words = self.keeps_stop_words;
         let mut root = parse_query(
             text,
             Syntax {
@@ -247,7 +248,8 @@ impl Common {
 impl Selection {
     /// Returns the names of the properties that receive vector distances.
     pub(crate) fn distance_names(&self) -> Result<Vec<Bytes>> {
-        let (mut names, mut seen) = (Vec::new(), ahash::AHashSet::new());
+        let mut names = Vec::new();
+        let mut seen = ahash::AHashSet::new();
         for name in self.root.vector_queries().into_iter().filter_map(|query| query.yields.as_ref())
         {
             if self.definition.field(name).is_some() {
@@ -282,7 +284,8 @@ impl Window {
                 .and_then(parse)
                 .ok_or_else(|| Code::Argument.error("LIMIT needs two numeric arguments"))
         };
-        let (offset, count) = (number()?, number()?);
+        let offset = number()?;
+        let count = number()?;
         match (offset, count) {
             (1.., 0) => Code::Limit.fail("The `offset` of the LIMIT must be 0 when `num` is 0"),
             _ if count > max => Code::Limit.fail(format_args!("LIMIT exceeds maximum of {max}")),

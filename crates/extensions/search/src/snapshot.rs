@@ -161,7 +161,8 @@ pub(crate) fn save(mut catalog: Catalog, indexes: &Indexes) -> ExtensionAux {
 }
 
 pub(crate) fn load(data: &ExtensionAux) -> (Catalog, BTreeMap<IndexName, SavedGraphs>) {
-    let (mut catalog, mut graphs) = (Catalog::default(), BTreeMap::<_, SavedGraphs>::new());
+    let mut catalog = Catalog::default();
+    let mut graphs = BTreeMap::<_, SavedGraphs>::new();
     // A server that cannot read a record saves it after its own. The first record is therefore the current one.
     for record in data.records.iter().rev() {
         let definitions = record.get::<SavedIndexes>().into_iter().flat_map(|saved| &saved.0);

@@ -191,7 +191,8 @@ impl ExtensionState for State {
     }
 
     fn set_aux_data(&self, keyspace: &Keyspace, data: &ExtensionAux) {
-        let ((catalog, mut graphs), old) = (snapshot::load(data), self.indexes());
+        let (catalog, mut graphs) = snapshot::load(data);
+        let old = self.indexes();
         self.replace_indexes(keyspace, &catalog.definitions, &BTreeMap::new(), Backfill::Required);
         *self.catalog.lock() = catalog;
         self.revision.fetch_add(1, Ordering::Release);

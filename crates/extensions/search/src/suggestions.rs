@@ -127,7 +127,8 @@ fn successor(prefix: &[u8]) -> Option<Bytes> {
 fn load(input: &mut FieldReader<'_>, version: u16) -> Result<ExtensionRef, DecodeError> {
     let mut suggestions = Suggestions::default();
     for _ in 0..input.unsigned()? {
-        let (text, score) = (string(input)?, input.double()? as f32);
+        let text = string(input)?;
+        let score = input.double()? as f32;
         suggestions.insert(
             &text,
             Suggestion { score, payload: if version >= 1 { string(input)? } else { Vec::new() } },

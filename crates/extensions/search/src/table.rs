@@ -51,7 +51,8 @@ impl Table {
         let Some([_, total, rows, warnings, profiles, cursors @ ..]) = encoded.as_array() else {
             return Err(CommandError::Internal.into());
         };
-        let (warnings, profiles) = (decode(warnings)?, decode(profiles)?);
+        let warnings = decode(warnings)?;
+        let profiles = decode(profiles)?;
         self.total += decode(total)?.to_count();
         self.open_cursors +=
             cursors.first().map(decode).transpose()?.map_or(0, |count| count.to_count());

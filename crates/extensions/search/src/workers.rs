@@ -90,7 +90,8 @@ impl Workers {
         rerun: Rerun,
         mut write: impl FnMut(&Budget<'_>, Thread, &mut Writer<'_>) -> Result<()> + Send + 'static,
     ) {
-        let (shared, client) = (node.shared(), Arc::clone(&waiter));
+        let shared = node.shared();
+        let client = Arc::clone(&waiter);
         let task = move |thread| {
             let Some(node) = shared.as_ref().filter(|_| client.is_waiting()) else { return true };
             let start_us = monotonic_us();

@@ -100,7 +100,8 @@ impl Accumulator {
                 if count <= i64::from(is_estimate) {
                     return 0.0;
                 }
-                let (count, mean) = (real(count), sum / real(count));
+                let count = real(count);
+                let mean = sum / count;
                 let mut variance =
                     (squares - 2.0 * sum * sum / count + mean * mean * count) / count;
                 if is_estimate {
@@ -146,7 +147,8 @@ impl Integral {
     ) -> Integral {
         let (entry, exit) =
             if direction == Direction::Forward { (start, end) } else { (end, start) };
-        let (previous, has_predecessor) = (predecessor.unwrap_or_default(), predecessor.is_some());
+        let previous = predecessor.unwrap_or_default();
+        let has_predecessor = predecessor.is_some();
         Integral { previous, entry, exit, has_predecessor, ..Integral::default() }
     }
 

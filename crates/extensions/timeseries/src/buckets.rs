@@ -91,10 +91,8 @@ impl Aggregation {
             accumulator: Accumulator::new(aggregator),
             has_samples: false,
         };
-        let (columns, is_time_weighted) = (
-            self.aggregators.iter().map(column).collect(),
-            self.aggregators.contains(&Aggregator::Twa),
-        );
+        let columns = self.aggregators.iter().map(column).collect();
+        let is_time_weighted = self.aggregators.contains(&Aggregator::Twa);
         let mut run = Run {
             aggregation: self,
             scope,
@@ -103,7 +101,8 @@ impl Aggregation {
             neighbors: None,
             rows: Rows::default(),
         };
-        let (mut samples, mut previous) = (samples.peekable(), None);
+        let mut samples = samples.peekable();
+        let mut previous = None;
         let mut predecessor =
             samples.peek().and_then(|first| run.neighbor(first.at, run.backwards()));
         while let Some(bucket) = samples.peek().map(|sample| self.grid.bucket(sample.at)) {
@@ -232,8 +231,8 @@ impl Run<'_> {
         if !self.aggregation.reports_empty || !(is_inside || self.is_time_weighted) {
             return Ok(());
         }
-        let (grid, is_forward) =
-            (self.aggregation.grid, self.scope.direction == Direction::Forward);
+        let grid = self.aggregation.grid;
+        let is_forward = self.scope.direction == Direction::Forward;
         let (early, late) = if is_forward { (from, to) } else { (to, from) };
         let first = early.map_or(*self.scope.range.start(), Bucket::end);
         let last = late.map_or(*self.scope.range.end(), |late| late.first - 1);

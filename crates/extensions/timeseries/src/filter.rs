@@ -33,7 +33,8 @@ impl<'a> Predicate<'a> {
         let operator = OPERATORS.into_iter().find(occurs)?;
         // As in Redis, each character of the operator ends the name and the value.
         let mut parts = text.split(|byte| operator.contains(byte)).filter(|part| !part.is_empty());
-        let (name, value) = (parts.next()?, parts.next());
+        let name = parts.next()?;
+        let value = parts.next();
         let values = if operator.ends_with(b"(") {
             let list = value?.strip_suffix(b")")?;
             let mut values: Vec<_> =

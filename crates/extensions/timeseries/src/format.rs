@@ -189,7 +189,8 @@ fn skip(fields: &mut FieldReader<'_>, count: usize) -> Result<(), DecodeError> {
 }
 
 fn load(fields: &mut FieldReader<'_>, version: u16) -> Result<Series, DecodeError> {
-    let (key, retention) = (fields.bytes()?, natural(fields)?);
+    let key = fields.bytes()?;
+    let retention = natural(fields)?;
     let chunk_size = count(fields)?.saturating_mul(if version < 2 { SAMPLE_BYTES } else { 1 });
     if !(1..=LOADED_CHUNK_SIZE_MAX).contains(&chunk_size) {
         return Err(OUT_OF_RANGE);
@@ -235,7 +236,8 @@ fn load(fields: &mut FieldReader<'_>, version: u16) -> Result<Series, DecodeErro
 }
 
 fn load_rule(fields: &mut FieldReader<'_>, version: u16) -> Result<Rule, DecodeError> {
-    let (destination, duration) = (fields.bytes()?, natural(fields)?);
+    let destination = fields.bytes()?;
+    let duration = natural(fields)?;
     let alignment = if version >= 6 { natural(fields)? } else { 0 };
     let aggregator = count(fields)?.checked_sub(1).and_then(|index| Aggregator::ALL.get(index));
     let (aggregator, _) = aggregator.filter(|_| duration > 0).ok_or(OUT_OF_RANGE)?;

@@ -122,7 +122,8 @@ impl<'a> BitReader<'a> {
     /// Returns the next 64 bits, padded with zeros.
     fn peek(&self) -> u64 {
         let word = |at: usize| self.words.get(at).copied().unwrap_or(0);
-        let (at, shift) = (self.position / 64, self.position % 64);
+        let at = self.position / 64;
+        let shift = self.position % 64;
         word(at) >> shift | word(at + 1) << 1 << (63 - shift)
     }
 
@@ -136,7 +137,8 @@ impl<'a> BitReader<'a> {
 
 /// Writes a field at bit `position`, which is the end of the data in `words`.
 pub(crate) fn write_bits(words: &mut Vec<u64>, position: usize, (field, width): (u64, u32)) {
-    let (field, shift) = (low_bits(field, width), position % 64);
+    let field = low_bits(field, width);
+    let shift = position % 64;
     if let Some(word) = words.last_mut().filter(|_| shift > 0) {
         *word |= field << shift;
         if shift + width as usize > 64 {
@@ -158,7 +160,8 @@ pub(crate) fn copy_bits(
     let field = |at, width: usize| (peek(at), u32::try_from(width).unwrap_or(u64::BITS));
     // The head fills the last word, so that the rest is written in entire words.
     let head = (position.next_multiple_of(64) - position).min(range.len());
-    let (body, tail) = ((range.len() - head) / 64, (range.len() - head) % 64);
+    let body = (range.len() - head) / 64;
+    let tail = (range.len() - head) % 64;
     write_bits(words, position, field(range.start, head));
     words.extend((0..body).map(|word| peek(range.start + head + word * 64)));
     write_bits(words, position + range.len() - tail, field(range.end - tail, tail));
@@ -204,7 +207,8 @@ mod tests {
         let samples: Vec<_> = (0..5000)
             .map(|_| Sample { at: bits().cast_signed(), value: f64::from_bits(bits()) })
             .collect();
-        let (mut words, mut position) = (Vec::new(), 0);
+        let mut words = Vec::new();
+        let mut position = 0;
         let [mut encoder, mut decoder] = [Cursor::at_first(Sample::default()); 2];
         for field in samples.iter().flat_map(|sample| encoder.encode(*sample)) {
             write_bits(&mut words, position, field);

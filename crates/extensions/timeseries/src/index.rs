@@ -45,7 +45,8 @@ pub(crate) fn lock_candidates(
     filter: &Filter<'_>,
     needs_all_shards: bool,
 ) -> Result<Option<Vec<Key>>, CommandError> {
-    let (data, db) = (cx.node.data(), cx.keys.db);
+    let data = cx.node.data();
+    let db = cx.keys.db;
     let state = data.extensions().state::<State>().ok_or(CommandError::Internal)?;
     cx.unlock_shards();
     let index = state.index(data.keyspace());
@@ -135,7 +136,8 @@ impl KeyObserver for Index {
 
     fn added(&self, db: DbId, entry: StoredEntry<'_>) {
         let Some(series) = entry.resident().and_then(labeled) else { return };
-        let (key, mut postings) = (Arc::<[u8]>::from(entry.key()), self.0.lock());
+        let key = Arc::<[u8]>::from(entry.key());
+        let mut postings = self.0.lock();
         postings.version += 1;
         for (name, value) in series.labels.iter() {
             postings

@@ -52,7 +52,8 @@ impl Options {
 
     /// Creates a series. As in Redis, `ts-encoding` applies only to the destinations of `ts-compaction-policy`.
     pub(crate) fn create(self, key: &[u8], settings: &Settings) -> Series {
-        let (parameters, encoding) = (self.over(settings::parameters(settings)), self.encoding);
+        let parameters = self.over(settings::parameters(settings));
+        let encoding = self.encoding;
         Series::new(
             key,
             encoding.unwrap_or(Encoding::Compressed),
@@ -97,6 +98,7 @@ fn encoding(keywords: &Keywords<'_>) -> Result<Option<Encoding>, Error> {
 fn ignore(words: &[&[u8]]) -> Result<Ignore, Error> {
     let error = Error::Unparsable("IGNORE");
     let [time, value, ..] = words else { return Err(error) };
-    let (time, value) = (parse_i64(time).ok_or(error)?, keywords::double(value, "IGNORE")?);
+    let time = parse_i64(time).ok_or(error)?;
+    let value = keywords::double(value, "IGNORE")?;
     if time < 0 || value < 0.0 { Err(Error::NegativeIgnore) } else { Ok(Ignore { time, value }) }
 }

@@ -45,7 +45,8 @@ impl Query {
     /// Parses the arguments from the start of the range on.
     pub(crate) fn parse(keywords: &Keywords<'_>, direction: Direction) -> Result<Query, Error> {
         let [from, to, ..] = keywords.words[..] else { return Err(keywords.arity()) };
-        let (range, count) = (parse_range(from, to)?, count(&keywords.words)?);
+        let range = parse_range(from, to)?;
+        let count = count(&keywords.words)?;
         let mut aggregation = aggregation(keywords)?;
         if let Some(text) = keywords.argument("ALIGN", keywords.arity())? {
             let (alignment, open_end) = if text == b"-" || is(text, "start") {

@@ -24,7 +24,8 @@ pub(crate) struct Rule {
 
 impl Rule {
     pub(crate) fn new(destination: &[u8], aggregator: Aggregator, grid: Grid) -> Rule {
-        let (destination, accumulator) = (destination.into(), Accumulator::new(aggregator));
+        let destination = destination.into();
+        let accumulator = Accumulator::new(aggregator);
         Rule { destination, aggregator, grid, open: None, has_samples: false, accumulator }
     }
 
@@ -35,8 +36,8 @@ impl Rule {
 
     /// Adds a sample that is later than all others. Returns the result of the bucket that this closes.
     pub(crate) fn append(&mut self, sample: Sample) -> Option<Sample> {
-        let (bucket, is_accepted) =
-            (self.grid.bucket(sample.at), self.aggregator.accepts(sample.value));
+        let bucket = self.grid.bucket(sample.at);
+        let is_accepted = self.aggregator.accepts(sample.value);
         let mut closed = None;
         if self.open.is_none() {
             if let Some(integral) = self.accumulator.integral() {
@@ -125,7 +126,8 @@ impl Rule {
     /// Aggregates the stored samples of `bucket`, and returns whether there are any. Redis includes NaN values here,
     /// unlike in [`Rule::append`]; a Redis replica would diverge if this did not.
     fn aggregate(&self, source: &Series, bucket: Bucket) -> (Accumulator, bool) {
-        let (mut accumulator, mut has_samples) = (Accumulator::new(self.aggregator), false);
+        let mut accumulator = Accumulator::new(self.aggregator);
+        let mut has_samples = false;
         if let Some(integral) = accumulator.integral() {
             let predecessor = source.beyond(bucket.first, Direction::Reverse).next();
             *integral =

@@ -127,7 +127,8 @@ impl Samples {
 
     /// Inserts or overwrites a sample by rewriting its chunk. A chunk that has outgrown `chunk_size` by 20% is split.
     pub(crate) fn set(&mut self, sample: Sample, chunk_size: usize) {
-        let (mut index, encoding) = (self.locate(sample.at), self.encoding());
+        let mut index = self.locate(sample.at);
+        let encoding = self.encoding();
         let chunk = self.chunk(index);
         if chunk.size * 5 > chunk_size * 6 && chunk.len > 1 {
             let all: Vec<_> = chunk.iter().collect();
@@ -235,11 +236,14 @@ mod tests {
         for seed in 0..12 {
             let mut random = Random::from_seed(seed);
             let encoding = if seed < 2 { Encoding::Uncompressed } else { Encoding::Compressed };
-            let (mut samples, mut model, mut at) = (Samples::new(encoding, 48), BTreeMap::new(), 0);
+            let mut samples = Samples::new(encoding, 48);
+            let mut model = BTreeMap::new();
+            let mut at = 0;
             for _ in 0..300 {
                 at = if random.one_in(5) { random.below(400) } else { at + random.below(4) };
                 let value = f64::from_bits(random.below(1 << seed) << 48);
-                let (sample, size) = (Sample { at: at.cast_signed(), value }, samples.open.size);
+                let sample = Sample { at: at.cast_signed(), value };
+                let size = samples.open.size;
                 assert_eq!(samples.get(sample.at), model.insert(at, sample).map(|old| old.value));
                 samples.set(sample, 1 << 20);
                 let expected = Chunk::of(encoding, size, model.values().copied());
@@ -254,7 +258,8 @@ mod tests {
             let mut random = Random::from_seed(seed);
             let encoding =
                 [Encoding::Compressed, Encoding::Uncompressed][usize::from(seed % 4 == 0)];
-            let (mut samples, mut model) = (Samples::new(encoding, 48), BTreeMap::new());
+            let mut samples = Samples::new(encoding, 48);
+            let mut model = BTreeMap::new();
             // Each seed uses another width of intervals.
             let scale = 1 << (seed * 53 / 39);
             for step in 0..300 {

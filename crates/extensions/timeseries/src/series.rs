@@ -116,7 +116,8 @@ impl Series {
 
     /// Stores `sample`. Returns whether it is later than all previous samples.
     pub(crate) fn store(&mut self, sample: Sample) -> bool {
-        let (retained_from, chunk_size) = (self.retained_from(), self.parameters.chunk_size);
+        let retained_from = self.retained_from();
+        let chunk_size = self.parameters.chunk_size;
         let is_latest = self.samples.last().is_none_or(|last| last.at < sample.at);
         if !is_latest {
             self.samples.set(sample, chunk_size);

@@ -66,8 +66,8 @@ impl PolicyRule {
 
     /// Returns the key of the rule's destination for the series at `source`.
     pub(crate) fn destination(&self, source: &[u8]) -> Vec<u8> {
-        let (name, Grid { duration, alignment }) =
-            (self.aggregator.name().to_uppercase(), self.grid);
+        let name = self.aggregator.name().to_uppercase();
+        let Grid { duration, alignment } = self.grid;
         let alignment = if alignment == 0 { String::new() } else { format!("_{alignment}") };
         [source, format!("_{name}_{duration}{alignment}").as_bytes()].concat()
     }

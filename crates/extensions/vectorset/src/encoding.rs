@@ -44,7 +44,8 @@ impl ExtensionValue for VectorSet {
     }
 
     fn save(&self, write: &mut dyn FnMut(Field<'_>)) {
-        let (graph, space) = (&self.graph, self.space);
+        let graph = &self.graph;
+        let space = self.space;
         let quantization = match space.quantization {
             Quantization::None => 0,
             Quantization::Q8 => 1,
@@ -81,7 +82,8 @@ impl ExtensionValue for VectorSet {
         let weights = self.projection.iter().flat_map(|projection| projection.weights.iter());
         visit(&[&weights.flat_map(|weight| weight.to_le_bytes()).collect::<Vec<_>>()]);
         for node in 0..self.graph.len() {
-            let (element, vector) = (self.names.get(node), self.graph.vector(node));
+            let element = self.names.get(node);
+            let vector = self.graph.vector(node);
             let attributes = element.attributes.as_deref().unwrap_or_default();
             let [norm, range] = [vector.norm(), vector.range()].map(f32::to_le_bytes);
             visit(&[&element.name, attributes, vector.components(), &norm, &range]);
@@ -117,7 +119,9 @@ fn dimensions(fields: &mut FieldReader<'_>) -> Result<usize, DecodeError> {
 
 fn load(fields: &mut FieldReader<'_>) -> Result<VectorSet, DecodeError> {
     let dimensions = dimensions(fields)?;
-    let (count, config, flags) = (fields.unsigned()?, fields.unsigned()?, fields.unsigned()?);
+    let count = fields.unsigned()?;
+    let config = fields.unsigned()?;
+    let flags = fields.unsigned()?;
     let [quantization, m_low, m_high, ..] = config.to_le_bytes();
     let quantization = match quantization {
         0 => Quantization::None,
@@ -135,7 +139,8 @@ fn load(fields: &mut FieldReader<'_>) -> Result<VectorSet, DecodeError> {
     let projection = (flags & HAS_PROJECTION != 0).then(|| load_projection(fields, dimensions));
     let projection = projection.transpose()?;
     let space = Space { dimensions, quantization };
-    let (mut loader, mut names) = (Loader::new(Graph::new(space, m)), Names::new());
+    let mut loader = Loader::new(Graph::new(space, m));
+    let mut names = Names::new();
     let mut node_uid_max = 0;
     for _ in 0..count {
         let name = fields.bytes()?;
@@ -157,7 +162,8 @@ fn load(fields: &mut FieldReader<'_>) -> Result<VectorSet, DecodeError> {
 }
 
 fn load_projection(fields: &mut FieldReader<'_>, rows: usize) -> Result<Projection, DecodeError> {
-    let (input_dimensions, bytes) = (dimensions(fields)?, fields.bytes()?);
+    let input_dimensions = dimensions(fields)?;
+    let bytes = fields.bytes()?;
     if bytes.len() as u64 != input_dimensions as u64 * rows as u64 * 4 {
         return Err(BAD_HEADER);
     }

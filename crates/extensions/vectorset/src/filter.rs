@@ -75,7 +75,8 @@ impl<'a> Filter<'a> {
                 Token::Selector(name) => attributes::field(json, name)?,
                 Token::Not => Value::from(!stack.pop().as_ref().is_some_and(Value::is_true)),
                 Token::Binary(operator) => {
-                    let (right, left) = (stack.pop()?, stack.pop()?);
+                    let right = stack.pop()?;
+                    let left = stack.pop()?;
                     apply(*operator, &left, &right)
                 }
                 Token::Open | Token::Close => return None,
@@ -108,7 +109,8 @@ fn apply(operator: Operator, left: &Value<'_>, right: &Value<'_>) -> Value<'stat
 
 /// Reorders tokens with the shunting-yard algorithm. Returns `None` if the parentheses are unbalanced.
 fn to_postfix(tokens: Vec<Token<'_>>) -> Option<Vec<Token<'_>>> {
-    let (mut steps, mut pending) = (Vec::new(), Vec::<Token<'_>>::new());
+    let mut steps = Vec::new();
+    let mut pending = Vec::<Token<'_>>::new();
     for token in tokens {
         match token {
             Token::Literal(_) | Token::Selector(_) => steps.push(token),

@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn the_index_matches_an_ordered_set() {
-        let (mut names, mut model) = (Names::new(), BTreeSet::new());
+        let mut names = Names::new();
+        let mut model = BTreeSet::new();
         let mut random = base::random::Random::from_seed(1);
         for _ in 0..8000 {
             let name = random.below(4000).to_string().into_bytes();

@@ -23,7 +23,8 @@ impl Commands {
     /// Builds the index from a command table, in table order. Each row has its full name, such as `get` or
     /// `config|set`.
     pub fn new<'a>(rows: impl IntoIterator<Item = (&'a str, &'a CommandSpec)>) -> Commands {
-        let (mut commands, mut variants) = (Commands::default(), Vec::new());
+        let mut commands = Commands::default();
+        let mut variants = Vec::new();
         for (name, spec) in rows {
             let categories = spec::categories(spec);
             for category in categories.iter().filter(|one| matches!(one, Category::Extension(_))) {

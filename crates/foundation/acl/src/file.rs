@@ -57,7 +57,8 @@ pub fn read(
             (number, format!("{shown}:{number}"), words.collect::<Vec<&[u8]>>())
         })
     };
-    let (mut errors, mut names) = (Vec::new(), Vec::<&[u8]>::new());
+    let mut errors = Vec::new();
+    let mut names = Vec::<&[u8]>::new();
     for (_, at, words) in lines() {
         if let [b"role", ref definition @ ..] = words[..]
             && let Err(reason) = role(&mut users, definition, &mut names, context)
@@ -133,7 +134,9 @@ fn user(
         }
         error => vec![format!("{at}: {error}. ")],
     })?;
-    let (mut user, mut errors, mut is_reported) = (User::new(name, context), Vec::new(), false);
+    let mut user = User::new(name, context);
+    let mut errors = Vec::new();
+    let mut is_reported = false;
     for rule in rules {
         let Err(error) = user.apply(&rule, roles, context) else { continue };
         // Errors after the first may be caused by it, so only unknown names are still reported.

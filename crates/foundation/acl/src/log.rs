@@ -125,7 +125,9 @@ impl Log {
     pub fn add(&mut self, mut entry: Entry, max: usize) {
         let known = self.entries.iter().take(COMPARED).position(|known| known.is_same(&entry));
         if let Some(known) = known.and_then(|at| self.entries.remove(at)) {
-            let (count, id, created) = (known.count + 1, known.id, known.created);
+            let count = known.count + 1;
+            let id = known.id;
+            let created = known.created;
             entry = Entry { count, id, created, ..entry };
         } else {
             entry.id = self.next_id;

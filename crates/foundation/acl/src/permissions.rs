@@ -141,7 +141,8 @@ impl Pattern {
         match self.shape {
             Shape::Name => *self.text == *name,
             Shape::Star(at) => {
-                let (front, end) = (&self.text[..at], &self.text[at + 1..]);
+                let front = &self.text[..at];
+                let end = &self.text[at + 1..];
                 name.len() >= self.text.len() - 1
                     && (at <= HEAD_BYTES || name.starts_with(front))
                     && (end.is_empty() || name.ends_with(end))

@@ -17,7 +17,9 @@ const BITS_MAX: u64 = 4096;
 /// `roles`, so that other replies are the same as in Redis.
 pub fn user(reply: &mut Writer<'_>, user: Option<&User>) {
     let Some(user) = user else { return reply.null() };
-    let (flags, passwords, selectors) = (user.flags(), user.passwords(), user.selector_rules());
+    let flags = user.flags();
+    let passwords = user.passwords();
+    let selectors = user.selector_rules();
     let roles = user.role_names();
     reply.map(3 + usize::from(roles.len() > 0) + selectors.first().map_or(0, Vec::len));
     reply.bulk("flags");

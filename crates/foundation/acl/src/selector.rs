@@ -168,7 +168,8 @@ impl Selector {
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
             return self.set_command(name, true, commands);
         };
-        let (container, word) = (&name[..bar], &name[bar + 1..]);
+        let container = &name[..bar];
+        let word = &name[bar + 1..];
         let at = commands.find(container);
         if at.is_none() && unimplemented::command(container).is_none() {
             return Err(RuleError::Unknown);

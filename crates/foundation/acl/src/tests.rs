@@ -437,8 +437,8 @@ const LINES: &str = "get a, get ab, get bc, set a, set ac, set b, hget c, hset a
 /// Set `REDOUBT_ACL_CASES` to run more cases.
 #[test]
 fn rules_match_the_model() {
-    let (rule_pool, lines): (Vec<_>, Vec<_>) =
-        (RULES.split(' ').collect(), LINES.split(", ").collect());
+    let rule_pool: Vec<_> = RULES.split(' ').collect();
+    let lines: Vec<_> = LINES.split(", ").collect();
     let cases = std::env::var("REDOUBT_ACL_CASES").map_or(20_000, |count| count.parse().unwrap());
     let mut random = Random::from_seed(7);
     let commands = commands();
@@ -473,7 +473,8 @@ fn rules_match_the_model() {
 fn damaged_files_are_refused_or_survive_a_round_trip() {
     let sample =
         b"# c\nuser a on db=1,22 ~k +@all -vadd +json.get|x -@search (resetdbs +get) alldbs\n";
-    let (disk, mut random) = (MemoryDisk::default(), Random::from_seed(11));
+    let disk = MemoryDisk::default();
+    let mut random = Random::from_seed(11);
     let mut pick = |count: usize| usize::try_from(random.below(count as u64)).unwrap();
     let mut loaded = 0;
     for _ in 0..3_000 {

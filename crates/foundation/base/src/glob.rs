@@ -38,7 +38,8 @@ pub fn matches(pattern: &[u8], text: &[u8], nocase: bool) -> bool {
     if text.is_empty() {
         return pattern.is_empty();
     }
-    let (mut pattern, mut text) = (pattern, text);
+    let mut pattern = pattern;
+    let mut text = text;
     let mut retry: Option<Retry<'_>> = None;
     let mut stars = 0;
     loop {

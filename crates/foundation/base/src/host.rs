@@ -49,7 +49,8 @@ pub fn memory_available_bytes() -> Option<u64> {
 pub fn anonymous_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = text.split_whitespace().skip(1).map(str::parse::<u64>);
-    let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    let resident = pages.next()?.ok()?;
+    let of_files = pages.next()?.ok()?;
     Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
 }
 

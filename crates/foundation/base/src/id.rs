@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn ids_are_ordered_lexicographically() {
         for at in 0..ID_LEN {
-            let (mut less, mut more) = ([b'5'; ID_LEN], [b'5'; ID_LEN]);
+            let mut less = [b'5'; ID_LEN];
+            let mut more = [b'5'; ID_LEN];
             less[at..].fill(b'f');
             more[at..].fill(b'0');
             (less[at], more[at]) = (b'9', b'a');

@@ -14,7 +14,8 @@ pub fn push(out: &mut impl Extend<u8>, mut number: u64) {
 /// Removes a number from the start of `bytes`. Returns 0 if that is empty.
 #[inline]
 pub fn take(bytes: &mut &[u8]) -> u64 {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     while let Some(&byte) = bytes.split_off_first() {
         number |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {

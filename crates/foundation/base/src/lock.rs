@@ -273,16 +273,20 @@ mod tests {
     #[cfg(debug_assertions)]
     #[should_panic(expected = "while Log is held")]
     fn locking_a_lower_rank_panics() {
-        let (log, shard) = (Mutex::new(Rank::Log, ()), Mutex::new(Rank::Shard, ()));
+        let log = Mutex::new(Rank::Log, ());
+        let shard = Mutex::new(Rank::Shard, ());
         let _log = log.lock();
         let _shard = shard.lock();
     }
 
     #[test]
     fn several_shards_may_be_held() {
-        let (a, b, log) =
-            (Mutex::new(Rank::Shard, 1), Mutex::new(Rank::Shard, 2), Mutex::new(Rank::Log, 3));
-        let (a, b, log) = (a.lock(), b.lock(), log.lock());
+        let a = Mutex::new(Rank::Shard, 1);
+        let b = Mutex::new(Rank::Shard, 2);
+        let log = Mutex::new(Rank::Log, 3);
+        let a = a.lock();
+        let b = b.lock();
+        let log = log.lock();
         assert_eq!(*a + *b + *log, 6);
     }
 }

@@ -66,7 +66,8 @@ fn render<'a>(introduction: &str, rows: impl Iterator<Item = &'a Row>) -> String
         }
         let default = String::from_utf8_lossy(&show::shown(row, &row.default_value())).into_owned();
         let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
-        let (value, notes) = (value_text(row), notes(row));
+        let value = value_text(row);
+        let notes = notes(row);
         let summary = row.summary.replace(NO_EFFECT, "").trim().replace('|', "\\|");
         let _ = writeln!(page, "| `{}` | {value} | {default} | {notes} | {summary} |", row.name);
     }
@@ -138,7 +139,8 @@ mod tests {
 
     #[test]
     fn each_row_is_on_exactly_one_page() {
-        let (page, ignored) = (markdown(&[]), ignored_markdown(&[]));
+        let page = markdown(&[]);
+        let ignored = ignored_markdown(&[]);
         for row in ROWS {
             let line = format!("\n| `{}` |", row.name);
             assert_ne!(page.contains(&line), ignored.contains(&line), "{}", row.name);

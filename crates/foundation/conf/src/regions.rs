@@ -95,7 +95,8 @@ impl Settings {
     /// # Errors
     /// Returns the cause and the remedy.
     pub fn check_regions(&self) -> Result<(), &'static str> {
-        let (name, peers) = (self.region_name.string(), self.peer_regions());
+        let name = self.region_name.string();
+        let peers = self.peer_regions();
         let is_clustered = self.cluster_enabled.get() || self.sentinel_port.get() != 0;
         let refusals = [
             (

@@ -134,7 +134,8 @@ fn rewritten(old: &[u8], stored: &Settings, now: &Settings, context: &RewriteCon
     // In cluster mode, the cluster state determines the primary, not this file.
     let is_in_cluster = now.cluster_enabled.get();
     for (row, (stored, now)) in now.rows().zip(both) {
-        let (stored, now) = (stored.plain(), now.plain());
+        let stored = stored.plain();
+        let now = now.plain();
         let needless = stored == now && !context.everything;
         let is_elsewhere = is_in_cluster && row.name == "replicaof";
         if needless || is_elsewhere || context.computed.contains(&row.name) {

@@ -97,7 +97,8 @@ mod tests {
             let digits = (random.below(1 << 53) >> random.below(53)) as f64;
             let base = [2.0f64, 10.0][case % 2];
             let number = digits / base.powi(i32::try_from(random.below(26)).unwrap());
-            let (mut common, mut general) = (Vec::new(), Vec::new());
+            let mut common = Vec::new();
+            let mut general = Vec::new();
             if number.fract() != 0.0 && super::write_common_fraction(&mut common, number) {
                 super::write_general(&mut general, number);
                 assert_eq!(common, general, "{number}");

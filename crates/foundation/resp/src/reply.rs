@@ -206,7 +206,8 @@ impl<'a> Writer<'a> {
             return;
         }
         // The text is formatted at the end of the buffer and then moved, which avoids an allocation.
-        let (start, mut text) = (self.out.len(), [0; crate::double::BYTES_MAX]);
+        let start = self.out.len();
+        let mut text = [0; crate::double::BYTES_MAX];
         crate::double::write(self.out, number);
         let len = text.iter_mut().zip(self.out.drain(start..)).map(|(to, from)| *to = from).count();
         self.line_or_bulk(b',', text.get(..len).unwrap_or_default());

@@ -116,7 +116,9 @@ impl Arg {
 
 /// Returns the minimum number of request arguments that `args` consume, and whether more are possible.
 pub(crate) const fn width(args: &[Arg]) -> (i64, bool) {
-    let (mut words, mut open, mut at) = (0, false, 0);
+    let mut words = 0;
+    let mut open = false;
+    let mut at = 0;
     while at < args.len() {
         let arg = &args[at];
         at += 1;
@@ -140,7 +142,10 @@ pub(crate) const fn width(args: &[Arg]) -> (i64, bool) {
 }
 
 const fn narrowest(choices: &[Arg]) -> (i64, bool) {
-    let (mut least, mut most, mut open, mut at) = (i64::MAX, 0, false, 0);
+    let mut least = i64::MAX;
+    let mut most = 0;
+    let mut open = false;
+    let mut at = 0;
     while at < choices.len() {
         let (words, inner_open) = width(&[choices[at]]);
         least = if words < least { words } else { least };

@@ -107,7 +107,8 @@ pub struct FlagSet(u64);
 impl FlagSet {
     /// Creates a set from `flags`.
     pub const fn of(flags: &[Flag]) -> FlagSet {
-        let (mut bits, mut at) = (0, 0);
+        let mut bits = 0;
+        let mut at = 0;
         while at < flags.len() {
             bits |= 1 << (flags[at] as u64);
             at += 1;

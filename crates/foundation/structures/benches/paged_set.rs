@@ -121,7 +121,8 @@ fn chase<F: Form>(members: &[Name], set: &F) {
 /// Returns the time of each operation, in units of 0.1 ns.
 fn times<F: Form>(count: usize) -> Vec<(&'static str, u64)> {
     let mut random = Random::from_seed(1);
-    let (mut members, absent) = (names(count, 0), names(count, count));
+    let mut members = names(count, 0);
+    let absent = names(count, count);
     shuffle(&mut members, &mut random);
     let mut rows = vec![("add to a growing set", measure(count, || fill::<F>(&members)))];
     let set: F = fill(&members);
@@ -144,7 +145,8 @@ fn times<F: Form>(count: usize) -> Vec<(&'static str, u64)> {
     };
     rows.push(("iteration, each member", measure(count, each)));
     let scan = || {
-        let (mut cursor, mut sum) = (0, 0);
+        let mut cursor = 0;
+        let mut sum = 0;
         loop {
             cursor = set.scan(cursor, |member| sum += member.len());
             if cursor == 0 {
@@ -189,11 +191,13 @@ fn main() {
     for ((what, pages), (_, entries)) in
         times::<PagedSet>(count).into_iter().zip(times::<Entries>(count))
     {
-        let (pages, entries) = (text(pages), text(entries));
+        let pages = text(pages);
+        let entries = text(entries);
         writeln!(stdout(), "{what:<34} {pages:>8} ns   baseline {entries:>8} ns").expect("stdout");
     }
     let mut set = PagedSet::default();
-    let (mut least, mut most) = (u64::MAX, 0);
+    let mut least = u64::MAX;
+    let mut most = 0;
     for (number, member) in names(2 * count, 0).iter().enumerate() {
         set.add(member);
         if number >= count && (number + 1) % (count / 64) == 0 {
@@ -202,10 +206,8 @@ fn main() {
         }
     }
     let of = |form: usize| text(form as u64 * 10 / count as u64);
-    let (pages, entries) = (
-        of(fill::<PagedSet>(&names(count, 0)).bytes()),
-        of(fill::<Entries>(&names(count, 0)).bytes()),
-    );
+    let pages = of(fill::<PagedSet>(&names(count, 0)).bytes());
+    let entries = of(fill::<Entries>(&names(count, 0)).bytes());
     writeln!(
         stdout(),
         "bytes each: {pages} (while doubling: {} to {}), baseline {entries}",

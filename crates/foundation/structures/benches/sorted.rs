@@ -96,7 +96,8 @@ fn show(what: &str, index: u64, baseline: Option<u64>) {
 }
 
 fn fill(members: &[Member]) -> (SortedIndex, Baseline) {
-    let (mut index, mut baseline) = (SortedIndex::new(hash), Baseline::default());
+    let mut index = SortedIndex::new(hash);
+    let mut baseline = Baseline::default();
     for (member, score) in members {
         index.insert(member, *score);
         baseline.insert(member, *score);

@@ -147,7 +147,8 @@ fn baseline(present: &mut [Key], absent: &[Key], random: &mut Random) {
 
 fn memory(count: usize, shards: usize) {
     let mut tables: Vec<Table<u8>> = (0..shards).map(|_| Table::new()).collect();
-    let (mut least, mut most) = (u64::MAX, 0);
+    let mut least = u64::MAX;
+    let mut most = 0;
     for (number, key) in keys(count, 0).iter().enumerate() {
         // Choose the shard with an independent hash, as the slot does.
         let shard =

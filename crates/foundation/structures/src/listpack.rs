@@ -68,7 +68,8 @@ impl<'a> Listpack<'a> {
         if usize::try_from(total).ok()? != bytes.len() || bytes.last() != Some(&END) {
             return None;
         }
-        let (mut at, mut count) = (HEADER_LEN, 0_usize);
+        let mut at = HEADER_LEN;
+        let mut count = 0_usize;
         while at < end {
             // Fast path: nearly all elements have a 1-byte header and a 1-byte backlen.
             if let Some(len) = element::short_len(*bytes.get(at)?) {

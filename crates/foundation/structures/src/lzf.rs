@@ -94,7 +94,8 @@ fn compress_into(
     out: &mut Vec<u8>,
 ) -> Option<()> {
     let number_of = |at: usize| base.wrapping_add(u32::try_from(at).unwrap_or(u32::MAX));
-    let (mut at, mut literal) = (0, 0);
+    let mut at = 0;
+    let mut literal = 0;
     while let Some(here) = word(input, at) {
         let number = number_of(at);
         let distance = number.wrapping_sub(note(positions, here, number)) as usize;

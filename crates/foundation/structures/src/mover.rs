@@ -225,7 +225,9 @@ mod tests {
 
     #[test]
     fn steps_visit_every_part_once() {
-        let (mut mover, mut start, mut seen) = (Mover::of_all(), 0, Vec::new());
+        let mut mover = Mover::of_all();
+        let mut start = 0;
+        let mut seen = Vec::new();
         loop {
             let mut step = RelocationStep::new(&mut mover, start, 4);
             for (array, len) in [3, 0, 6].into_iter().enumerate() {

@@ -88,7 +88,8 @@ impl Clone for SortedIndex {
 impl SortedIndex {
     /// Creates an empty collection.
     pub fn new(hash: MemberHash) -> SortedIndex {
-        let (table, tree) = (Table::default(), Tree::default());
+        let table = Table::default();
+        let tree = Tree::default();
         SortedIndex { hash, table, tree, totals: Totals::default() }
     }
 
@@ -472,7 +473,8 @@ mod tests {
                     }
                     2 if score == 0 => {
                         let limit = Millis(u64::from(name / 50));
-                        let (mut cursor, mut gone) = (0, Vec::new());
+                        let mut cursor = 0;
+                        let mut gone = Vec::new();
                         loop {
                             let ended = |entry: &Entry<()>| entry.expire_at().is_some_and(|at| at < limit);
                             cursor = sorted.drain_where(cursor, ended, |member| gone.push(member.to_vec()));
@@ -510,7 +512,8 @@ mod tests {
                 prop_assert_eq!(sorted.rank(member), Some(rank));
                 prop_assert_eq!(sorted.at(rank), Some(wanted[rank]));
             }
-            let (third, len) = (sorted.len() / 3, sorted.len());
+            let third = sorted.len() / 3;
+            let len = sorted.len();
             let mut copy = sorted.clone();
             copy.remove_ranks(third..2 * third);
             prop_assert_eq!(copy.len(), len - third);

@@ -282,7 +282,8 @@ impl<B> Table<B> {
             return;
         }
         let split_bit = 1_u64 << fresh.ilog2();
-        let (source, target) = (self.chain(linear::parent_of(fresh)), self.chain(fresh));
+        let source = self.chain(linear::parent_of(fresh));
+        let target = self.chain(fresh);
         source.prefetch_all();
         // Iterate in reverse, so that the entry that fills a hole has already been visited.
         for index in (0..source.len()).rev() {
@@ -309,7 +310,8 @@ impl<B> Table<B> {
             return;
         }
         let last = self.buckets - 1;
-        let (source, target) = (self.chain(last), self.chain(linear::parent_of(last)));
+        let source = self.chain(last);
+        let target = self.chain(linear::parent_of(last));
         while let Some(word) = source.pop(&mut self.overflow_bytes) {
             target.push(word, &mut self.overflow_bytes);
         }
@@ -432,7 +434,8 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
     let (Some(last), Some(other_last)) = (one.last_chunk::<8>(), other.last_chunk()) else {
         return (0..one.len()).all(|at| one[at] == other[at]);
     };
-    let (eights, others) = (one.as_chunks::<8>().0, other.as_chunks().0);
+    let eights = one.as_chunks::<8>().0;
+    let others = other.as_chunks().0;
     last == other_last && (0..(one.len() - 1) / 8).all(|at| eights[at] == others[at])
 }
 

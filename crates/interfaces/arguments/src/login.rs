@@ -107,7 +107,8 @@ impl LoginArgs {
         id: &str,
         is_address: impl Fn(&OsStr) -> bool,
     ) -> Result<(Login, Vec<HostPort>), AddressError> {
-        let (mut login, mut addresses) = (self.login(), Vec::new());
+        let mut login = self.login();
+        let mut addresses = Vec::new();
         let values = matches.get_many::<OsString>(id).into_iter().flatten();
         let values = values.zip(matches.indices_of(id).into_iter().flatten());
         for (text, index) in values.filter(|(text, _)| is_address(text)) {
@@ -153,7 +154,8 @@ mod tests {
     fn every_option_reaches_the_login() {
         let command = LoginArgs::augment_args(clap::Command::new("tool"));
         for arg in command.get_arguments() {
-            let (name, mut expected) = (format!("--{}", arg.get_long().unwrap()), Login::default());
+            let name = format!("--{}", arg.get_long().unwrap());
+            let mut expected = Login::default();
             if arg.get_action().takes_values() {
                 assert!(expected.set_value(&name, "-7"), "{name}");
                 assert_eq!(read(&format!("{name} -7")), expected);

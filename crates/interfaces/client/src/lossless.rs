@@ -228,7 +228,8 @@ impl Status {
 
     /// Formats the term and the voters for a status line.
     pub fn summary(&self) -> String {
-        let (term, count) = (self.term, self.voters.len());
+        let term = self.term;
+        let count = self.voters.len();
         match self.outage() {
             None => format!("term {term}, {} of {count} voters in sync", self.voters_in_sync),
             Some(_) if self.is_voter() => format!("term {term}, {count} voters, no quorum"),

@@ -86,11 +86,13 @@ impl Default for MemberCache {
 impl MemberCache {
     /// Like [`read`], but shares the members with earlier results.
     pub fn read(&self, text: &str) -> Option<Vec<Arc<Member>>> {
-        let (mut members, mut key) = (self.0.lock(), String::new());
+        let mut members = self.0.lock();
+        let mut key = String::new();
         let shared = |line: &str| {
             // The times of the last PING and PONG differ between the replies, and are not parsed.
             let mut spaces = line.match_indices(' ').map(|(at, _)| at);
-            let (times, rest) = (spaces.nth(3)?, spaces.nth(1)?);
+            let times = spaces.nth(3)?;
+            let rest = spaces.nth(1)?;
             key.clear();
             key.extend([line.get(..times)?, line.get(rest..)?]);
             if let Some(known) = members.get(&key) {
@@ -106,8 +108,10 @@ impl MemberCache {
 
 fn member(line: &str) -> Option<Member> {
     let mut fields = line.split(' ');
-    let (id, address, flags, primary) =
-        (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+    let id = fields.next()?;
+    let address = fields.next()?;
+    let flags = fields.next()?;
+    let primary = fields.next()?;
     let (at, bus) = address.split_once('@').unwrap_or((address, "0"));
     let (host, port) = at.rsplit_once(':')?;
     let epoch = fields.nth(2)?.parse().ok()?;

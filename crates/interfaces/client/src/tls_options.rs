@@ -109,7 +109,8 @@ impl TlsOptions {
             return Err(OptionError::UnverifiableHost);
         }
         let has_pair = !self.certificate.is_empty() || !self.key.is_empty();
-        let (certificate, key) = (self.certificate.clone().into(), self.key.clone().into());
+        let certificate = self.certificate.clone().into();
+        let key = self.key.clone().into();
         let rules = ClientTlsOptions {
             pair: has_pair.then(|| Pair { certificate, key, password: Vec::new() }),
             authorities: (!self.is_insecure).then(|| self.authorities.clone()),

@@ -25,7 +25,8 @@ impl Layout<'_> {
                 return Some(format!("{primary} has no replica outside zone {zone}"));
             }
         }
-        let (total, noun) = (self.voters.len(), self.voter_noun);
+        let total = self.voters.len();
+        let noun = self.voter_noun;
         let counted = zones
             .iter()
             .map(|zone| (self.voters.iter().filter(|voter| *voter == zone).count(), zone));

@@ -188,7 +188,8 @@ fn replication(page: &mut Page, info: &Info<'_>, field: &str, value: &str) -> bo
         }
         _ => ("master".to_owned(), field.strip_prefix("master_").unwrap_or(field)),
     };
-    let (host, port) = (format!("{prefix}_host"), format!("{prefix}_port"));
+    let host = format!("{prefix}_host");
+    let port = format!("{prefix}_port");
     let primary = [("master_host", info.get(&host)), ("master_port", info.get(&port))];
     let number = value.parse().unwrap_or_default();
     match rest {

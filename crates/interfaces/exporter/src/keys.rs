@@ -75,7 +75,8 @@ pub(crate) fn collect(
     for key_ref in key_refs(&selection.count) {
         match finder.scan(&key_ref, selection.batch, None) {
             Ok(found) => {
-                let (db, key) = (key_ref.label(), key_ref.text());
+                let db = key_ref.label();
+                let key = key_ref.text();
                 let labels = [("db", &*db), ("key", &*key)];
                 page.gauge("keys_count", count(found.len()), &labels);
             }
@@ -116,10 +117,12 @@ fn collect_batch(
         })
         .collect();
     let reply = finder.query_all(&requests);
-    let (mut requests, mut pending) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut pending = Vec::new();
     for (key_ref, reply) in keys.iter().zip(reply.chunks_exact(2)) {
         let [Ok(kind), memory] = reply else { continue };
-        let (db, key) = (key_ref.label(), key_ref.text());
+        let db = key_ref.label();
+        let key = key_ref.text();
         let labels = [("db", &*db), ("key", &*key)];
         if let Some(bytes) = memory.as_ref().ok().and_then(number) {
             page.gauge("key_memory_usage_bytes", bytes, &labels);
@@ -142,7 +145,8 @@ fn collect_batch(
     let mut reply = finder.query_all(&requests).into_iter();
     for (key_ref, requests) in pending {
         let replies: Vec<_> = reply.by_ref().take(requests).collect();
-        let (db, key) = (key_ref.label(), key_ref.text());
+        let db = key_ref.label();
+        let key = key_ref.text();
         collect_key(page, &[("db", &db), ("key", &key)], &replies);
     }
     Ok(())

@@ -58,7 +58,8 @@ pub fn run(program: &str, arguments: &[OsString]) -> i32 {
         Ok(Action::Serve(options)) => *options,
         Err(error) => return arguments::report(&error).into(),
     };
-    let (log, path) = (options.log, options.web.path.clone());
+    let log = options.log;
+    let path = options.web.path.clone();
     let started = start(options);
     let waited = started.and_then(|address| {
         log.emit(Level::Info, &format!("Providing metrics at {address}{path}"));

@@ -146,7 +146,8 @@ pub fn state(
     let groups = sentinel.as_mut().map(groups).unwrap_or_default();
     let mut known = Addresses::new();
     add_addresses(&mut known, groups.iter().flat_map(|(_, nodes)| nodes).chain(&own.others));
-    let (mut queried, mut nodes) = (BTreeSet::<HostPort>::new(), Vec::new());
+    let mut queried = BTreeSet::<HostPort>::new();
+    let mut nodes = Vec::new();
     let entries = own.members.iter().filter(|_| own.members.len() > VIEWS_MAX);
     let entries: BTreeMap<HostPort, &Member> = entries
         .filter(|member| !member.has_flag("handshake"))
@@ -250,7 +251,8 @@ fn others(info: &Info<'_>, cluster: &str) -> Vec<(HostPort, bool)> {
     let primary = at(info.get("master_host"), info.get("master_port"));
     let lines = info.section("Replication");
     let replicas = lines.filter_map(|(field, value)| {
-        let (replica, number) = (Replica::read(field, value)?, field.strip_prefix("slave")?);
+        let replica = Replica::read(field, value)?;
+        let number = field.strip_prefix("slave")?;
         let is_trusted = info.get("redoubt_untrusted_replicas").split(',').all(|one| one != number);
         Some((at(replica.ip, replica.port)?, is_trusted))
     });

@@ -179,8 +179,8 @@ impl Values<'_> {
         let timeout = duration(&timeout).ok_or_else(|| {
             invalid(format!("Couldn't parse connection timeout duration: \"{timeout}\""))
         })?;
-        let (certificate, key) =
-            (self.text("tls-client-cert-file"), self.text("tls-client-key-file"));
+        let certificate = self.text("tls-client-cert-file");
+        let key = self.text("tls-client-key-file");
         if certificate.is_empty() != key.is_empty() {
             return Err(invalid("TLS client key file and cert file should both be present"));
         }
@@ -259,8 +259,8 @@ impl Values<'_> {
     }
 
     fn web(&self) -> Result<Web, Error> {
-        let (password, hash) =
-            (self.text("basic-auth-password"), self.text("basic-auth-hash-password"));
+        let password = self.text("basic-auth-password");
+        let hash = self.text("basic-auth-hash-password");
         if !password.is_empty() && !hash.is_empty() {
             let text = "cannot set both basic auth password and basic auth hash password";
             return Err(invalid(text));
@@ -312,7 +312,8 @@ fn parse_bool(text: &str) -> Option<bool> {
 
 /// Parses a duration such as `1m30s` or `500ms`.
 fn duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut sum) = (text, 0.0);
+    let mut rest = text;
+    let mut sum = 0.0;
     while !rest.is_empty() {
         let end = rest.find(|character: char| !character.is_ascii_digit() && character != '.')?;
         let (number, tail) = rest.split_at(end);

@@ -149,7 +149,8 @@ impl Service {
     /// Returns whether a `/scrape` target may receive `--redis.password`. The HTTP client chooses
     /// the target, so it could otherwise have the password sent to a server of its own.
     fn gets_password(&self, target: &Target) -> bool {
-        let (options, endpoint) = (&self.options, target.endpoint());
+        let options = &self.options;
+        let endpoint = target.endpoint();
         let is_listed =
             |pattern: &String| base::glob::matches(pattern.as_bytes(), endpoint.as_bytes(), true);
         if sends_password_everywhere(options) || options.password_targets.iter().any(is_listed) {

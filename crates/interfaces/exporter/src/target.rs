@@ -224,7 +224,8 @@ mod tests {
         let ca = Authority::new("ca").unwrap();
         let authorities = write("ca.crt", ca.certificate()).display().to_string();
         let issued = ca.issue("server", &["localhost", "db.example"], Lifetime::Unlimited).unwrap();
-        let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
+        let certificate = write("crt", &issued.certificate);
+        let key = write("key", &issued.key);
         let pair = Pair { certificate, key, password: Vec::new() };
         let rules = ServerTlsOptions {
             pair,

@@ -122,7 +122,8 @@ impl Connection {
     }
 
     async fn respond(&self, head: Parts) -> io::Result<Encoded> {
-        let (handler, peer) = (Arc::clone(&self.handler), self.peer);
+        let handler = Arc::clone(&self.handler);
+        let peer = self.peer;
         let activity = Arc::clone(&self.activity);
         self.activity.start_handling();
         let response = task::spawn_blocking(move || {

@@ -49,7 +49,8 @@ fn send(address: SocketAddr, bytes: impl AsRef<[u8]>) -> TcpStream {
 
 /// Reads one response; returns its head and body.
 fn receive(stream: &TcpStream) -> (String, Vec<u8>) {
-    let (mut reader, mut head) = (BufReader::new(stream), String::new());
+    let mut reader = BufReader::new(stream);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         assert!(reader.read_line(&mut head).unwrap() > 0, "closed after {head:?}");
     }
@@ -207,7 +208,8 @@ fn tls_serves_large_responses_despite_stalled_handshakes() {
     };
     let ca = Authority::new("test").unwrap();
     let issued = ca.issue("server", &["localhost"], Lifetime::Unlimited).unwrap();
-    let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
+    let certificate = write("crt", &issued.certificate);
+    let key = write("key", &issued.key);
     let pair = Pair { certificate, key, password: Vec::new() };
     let authorities = Authorities { file: Some(write("ca", ca.certificate())), directory: None };
     let rules = ServerTlsOptions {

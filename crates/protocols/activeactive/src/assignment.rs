@@ -34,8 +34,8 @@ impl Assignment {
     pub fn from_bytes(bytes: &[u8]) -> Option<Assignment> {
         let (flag, rest) = bytes.split_first()?;
         let (time, writer) = rest.split_first_chunk()?;
-        let (time, writer) =
-            (u64::from_le_bytes(*time), u32::from_le_bytes(writer.try_into().ok()?));
+        let time = u64::from_le_bytes(*time);
+        let writer = u32::from_le_bytes(writer.try_into().ok()?);
         Some(Assignment { stamp: Stamp { time, writer }, has_expiry: *flag == 1 })
     }
 

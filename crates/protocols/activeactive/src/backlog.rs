@@ -187,7 +187,8 @@ impl Backlog {
             self.oversized_until = self.end.bytes;
         }
         bytes.shrink_to(bytes.len() + CHUNK_BYTES / 16);
-        let (start, latest) = (self.tail_start, std::mem::take(&mut self.tail_latest));
+        let start = self.tail_start;
+        let latest = std::mem::take(&mut self.tail_latest);
         self.segments.push_back(Segment {
             start,
             end: self.end,

@@ -142,7 +142,8 @@ macro_rules! unsigned {
 
             #[inline]
             fn take(input: &mut &[u8]) -> Result<Self, Malformed> {
-                let (mut value, mut shift): (Self, u32) = (0, 0);
+                let mut value: Self = 0;
+                let mut shift: u32 = 0;
                 while shift < Self::BITS {
                     let byte = *input.split_off_first().ok_or(Malformed)?;
                     value |= Self::from(byte & 0x7f) << shift;

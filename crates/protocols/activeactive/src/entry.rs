@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn a_selection_does_not_join_transactions() {
-        let (mut all, mut selected) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut selected = Vec::new();
         for (slot, continues) in [(0, false), (1, false), (2, true), (3, true), (4, false)] {
             Header { continues, ..Header::of(EntryKind::Operation, slot) }
                 .put(&mut all, |out| out.push(7));

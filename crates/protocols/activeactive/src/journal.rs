@@ -233,7 +233,8 @@ impl Journal {
     /// Starts an operation of `transaction` on a key of `slot`, which must stay locked until the transaction ends.
     pub fn begin(&self, transaction: &mut Transaction, slot: u16, now_us: u64) -> Origin {
         let mut state = self.state.lock();
-        let (stamp, mut context) = (state.tick(now_us), state.coverage(slot));
+        let stamp = state.tick(now_us);
+        let mut context = state.coverage(slot);
         context.seen.retain(|other| other.writer != stamp.writer);
         state.written = stamp.time;
         state.add_writer(stamp.writer);

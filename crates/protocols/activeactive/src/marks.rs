@@ -172,7 +172,8 @@ impl Progress {
     /// Advances the marks if all `peers` have reported. They stop at the `latest` write, so that an idle server writes
     /// nothing, and `stable` stops at `settled`.
     pub(crate) fn advance(&mut self, peers: usize, latest: u64, settled: u64) {
-        let (marks, reports) = (&mut self.marks, &self.reports[..peers]);
+        let marks = &mut self.marks;
+        let reports = &self.reports[..peers];
         let agrees = |report: &Option<PeerReport>| {
             report.is_some_and(|report| report.marks.lineage == marks.lineage)
         };

@@ -364,7 +364,8 @@ impl<'a> Operation<'a> {
     /// # Errors
     /// Returns an error if its body is truncated or invalid.
     pub fn decode(entry: &Entry<'a>) -> Result<Operation<'a>, Malformed> {
-        let (Header { continues, slot, stamp, .. }, mut body) = (entry.header, entry.body);
+        let Header { continues, slot, stamp, .. } = entry.header;
+        let mut body = entry.body;
         let id = KeyId::take(slot, &mut body)?;
         let origin = Origin::take_context(stamp, continues, &mut body)?;
         Operation::new(id, origin, body)

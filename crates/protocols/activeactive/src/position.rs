@@ -59,7 +59,8 @@ mod tests {
 
     /// Inserts 300 elements at the indexes that `choose` returns, and returns the length of the longest position.
     fn longest(mut choose: impl FnMut(usize) -> usize) -> usize {
-        let (mut list, mut random) = (Vec::<Vec<u8>>::new(), Random::from_seed(1));
+        let mut list = Vec::<Vec<u8>>::new();
+        let mut random = Random::from_seed(1);
         for _ in 0..300 {
             let at = choose(list.len()).min(list.len());
             let stamp = Stamp { time: random.below(50), writer: u32::from(random.one_in(2)) };

@@ -55,7 +55,8 @@ pub(crate) fn is_hyperloglog(tag: Tag, value: &[u8]) -> bool {
 
 /// Returns the union of `values`, if all of them are `HyperLogLog`s.
 pub(crate) fn unite<'a>(tag: Tag, values: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
-    let (mut union, mut is_dense) = (Union::default(), false);
+    let mut union = Union::default();
+    let mut is_dense = false;
     for value in values {
         is_dense |=
             hyperloglog::encoding(value).ok().filter(|_| tag == Tag::String)? == Encoding::Dense;
@@ -75,7 +76,8 @@ pub(crate) fn unite<'a>(tag: Tag, values: impl IntoIterator<Item = &'a [u8]>) ->
 
 /// Adds the remaining increments to `base`, in the same order in every region. Returns `None` if `base` is not a number.
 fn add_up(tag: Tag, base: &[u8], runs: &[Run]) -> Option<String> {
-    let (mut integer, mut float) = (0_i128, 0.0);
+    let mut integer = 0_i128;
+    let mut float = 0.0;
     for Run { added, removed, .. } in runs.iter().filter(|run| run.is_live()) {
         integer = integer.saturating_add(added.integer.saturating_sub(removed.integer));
         float += added.float - removed.float;

@@ -141,7 +141,8 @@ impl Site {
     /// Returns an error if the store is unavailable.
     pub fn tick<S: Store>(&mut self, store: &mut S, now: Now) -> Result<(), Unavailable> {
         self.expire_inbound(now);
-        let (latest, is_alone) = (self.journal.latest(), self.is_alone(now));
+        let latest = self.journal.latest();
+        let is_alone = self.is_alone(now);
         if now.monotonic_us.saturating_sub(self.samples.2) >= SETTLE_US {
             self.samples = (self.samples.1, latest, now.monotonic_us);
         }

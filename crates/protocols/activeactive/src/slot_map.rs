@@ -147,8 +147,8 @@ mod tests {
 
     #[test]
     fn zip_splits_and_joins_ranges() {
-        let (low, high) =
-            (SlotMap::from_fn(|slot| slot < 200), SlotMap::from_fn(|slot| slot >= 100));
+        let low = SlotMap::from_fn(|slot| slot < 200);
+        let high = SlotMap::from_fn(|slot| slot >= 100);
         assert_eq!(low.zip(&high, |a, b| *a && *b).0, [(0, false), (100, true), (200, false)]);
         assert_eq!(low.zip(&high, |a, b| *a || *b), SlotMap::all(true));
         assert_eq!(SlotMap::<bool>::decode(&low.encode()), Ok(low));

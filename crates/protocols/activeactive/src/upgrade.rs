@@ -48,7 +48,8 @@ impl Upgrade {
 
     /// Converts the records of a key of `slot`.
     pub fn convert(&mut self, slot: u16, key: &mut dyn Key) {
-        let (heard, mut document) = (self.marks.get(slot).heard, Element::default());
+        let heard = self.marks.get(slot).heard;
+        let mut document = Element::default();
         for name in key.record_names().iter().filter(|name| name.tag() != Tag::Deletions) {
             let mut element = Element::load(key.record(name).as_deref());
             let unheard = element.contributions().filter(|stamp| stamp.time > heard);

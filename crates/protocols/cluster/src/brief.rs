@@ -19,7 +19,8 @@ struct Baseline {
 impl Baseline {
     fn replace(last: &mut Option<Box<Baseline>>, header: &Header, extensions: &[Extension]) {
         let count = last.as_ref().map_or(1, |last| last.count.wrapping_add(1));
-        let (header, extensions) = (header.clone(), extensions.to_vec());
+        let header = header.clone();
+        let extensions = extensions.to_vec();
         *last = Some(Box::new(Baseline { count, header, extensions }));
     }
 }
@@ -44,7 +45,8 @@ impl Baselines {
         summary: Option<Summary>,
     ) -> Message {
         if let Some(last) = self.sent.as_mut().filter(|_| self.accepts_brief) {
-            let (offset, baseline) = (header.offset, last.count);
+            let offset = header.offset;
+            let baseline = last.count;
             last.header.offset = offset;
             if last.header == header && last.extensions == extensions {
                 return Message::Brief(Brief { kind, baseline, offset, summary, gossip });

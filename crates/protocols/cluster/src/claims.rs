@@ -213,7 +213,8 @@ impl Cluster {
         let outdated = self.recorded_slots(|grant| grant.above > epoch && grant.target != claimant);
         let granted = self.granted_up_to(epoch).and(&self.myself.slots);
         let yielded = unclaimed.without(&outdated).or(&granted);
-        let (mut taken, mut lost) = (claimed.clone(), SlotSet::default());
+        let mut taken = claimed.clone();
+        let mut lost = SlotSet::default();
         for owner in self.nodes_mut().filter(|node| node.id != claimant) {
             if !owner.slots.meets(claimed) {
                 continue;

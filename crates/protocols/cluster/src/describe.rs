@@ -11,7 +11,8 @@ use std::fmt::Write;
 impl Cluster {
     /// Formats the line of a node for `client`, or, without a client, for nodes.conf, which has more fields.
     pub(crate) fn line(&self, node: &Node, now: Millis, client: Option<&Client>) -> String {
-        let (is_me, is_for_file) = (node.id == self.myself.id, client.is_none());
+        let is_me = node.id == self.myself.id;
+        let is_for_file = client.is_none();
         let ip = client.map_or(&*node.address.ip, |client| node.ip_for(client.comes_by_ipv6()));
         let port = client.map_or(node.address.port, |client| self.port_for(node, client));
         let mut line = format!("{} {ip}:{port}@{}", node.id, node.address.bus_port);

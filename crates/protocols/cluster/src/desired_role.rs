@@ -119,7 +119,8 @@ impl Cluster {
     }
 
     pub(crate) fn server_address(&self, node: &Node) -> Option<HostPort> {
-        let (at, is_me) = (&node.address, node.id == self.myself.id);
+        let at = &node.address;
+        let is_me = node.id == self.myself.id;
         let ip = if is_me && at.ip.is_empty() { "127.0.0.1" } else { &at.ip };
         (!ip.is_empty()).then(|| HostPort::new(ip, at.port))
     }
@@ -140,7 +141,8 @@ impl Cluster {
     }
 
     fn routes(&self) -> Routes {
-        let (is_down, held) = (!self.health_state.is_up(), self.held_slots());
+        let is_down = !self.health_state.is_up();
+        let held = self.held_slots();
         let rules = self.rules().clone();
         let previous_rules = self.placement.change.as_ref().map(|change| change.previous.clone());
         let mut routes = Routes { held, is_down, rules, previous_rules, ..Routes::default() };
@@ -184,13 +186,15 @@ impl Cluster {
 
     /// Returns the plaintext and TLS ports of a node as they are reported to clients.
     pub(crate) fn client_ports(&self, node: &Node) -> (u16, u16) {
-        let ([plain, encrypted], own) = (node.client_ports, self.ports(node));
+        let [plain, encrypted] = node.client_ports;
+        let own = self.ports(node);
         (if plain == 0 { own.0 } else { plain }, if encrypted == 0 { own.1 } else { encrypted })
     }
 
     /// Returns the plaintext and TLS ports of a node. A missing port is 0.
     fn ports(&self, node: &Node) -> (u16, u16) {
-        let (first, other) = (node.address.port, node.address.other_port);
+        let first = node.address.port;
+        let other = node.address.other_port;
         if self.settings.is_encrypted { (other, first) } else { (first, other) }
     }
 }

@@ -125,8 +125,8 @@ impl Cluster {
 
     fn begin_election(&mut self, now: Millis, is_ordered: bool) {
         let (rank, turn) = if is_ordered { (0, 0) } else { (self.rank(), self.rank_of_primary()) };
-        let (delay, offset) =
-            (rank * DELAY_PER_RANK + turn * DELAY_PER_PRIMARY, self.myself.offset);
+        let delay = rank * DELAY_PER_RANK + turn * DELAY_PER_PRIMARY;
+        let offset = self.myself.offset;
         let at = now + Millis(delay);
         let not_before = if turn > 0 { at } else { now };
         self.election = Some(Election { since: now, at, not_before, rank, round: None });
@@ -177,7 +177,8 @@ impl Cluster {
 
     /// Repeats the vote requests, or replaces a round that voters may have refused because of a higher epoch.
     fn continue_round(&mut self, now: Millis) {
-        let (timeout, has_exited) = (self.vote_timeout(), self.has_primary_exited());
+        let timeout = self.vote_timeout();
+        let has_exited = self.has_primary_exited();
         let Some(Election { at, not_before, round: Some(round), .. }) = &mut self.election else {
             return;
         };
@@ -270,7 +271,8 @@ impl Cluster {
     }
 
     fn begin_round(&mut self, now: Millis, patience: Millis) {
-        let (epoch, reported_exit) = (self.next_election_epoch(), self.has_primary_exited());
+        let epoch = self.next_election_epoch();
+        let reported_exit = self.has_primary_exited();
         let Some(election) = &mut self.election else { return };
         election.at = now;
         election.round = Some(Round {
@@ -299,7 +301,8 @@ impl Cluster {
 
     /// Counts a vote, and promotes this node if it has a majority.
     pub(crate) fn count_vote(&mut self, now: Millis, from: NodeId, header: &Header) {
-        let (can_win, quorum) = (self.can_win(now), self.quorum());
+        let can_win = self.can_win(now);
+        let quorum = self.quorum();
         let Some(Election { at, round: Some(round), .. }) = &mut self.election else { return };
         let counts = can_win && round.epoch == header.current_epoch;
         if !counts || !self.peers.get(&from).is_some_and(Node::is_voter) {
@@ -308,7 +311,8 @@ impl Cluster {
         base::invariant!(!self.myself.is_primary(), "an election outlived the replica role");
         round.votes.insert(from);
         round.progressed = now;
-        let (sent, has_won) = (*at, round.votes.len() >= quorum);
+        let sent = *at;
+        let has_won = round.votes.len() >= quorum;
         // A vote replies to a request as a PONG does to a ping, so the winner can serve at once.
         self.renew_lease(from, sent);
         if has_won {

@@ -128,14 +128,16 @@ impl Cluster {
         }
         if !is_down {
             if peer.reports.remove(&from).is_some() {
-                let (from, about) = (self.display_name(from), self.display_name(about));
+                let from = self.display_name(from);
+                let about = self.display_name(about);
                 let text = format!("Node {from} withdrew its failure report about node {about}");
                 self.log(Level::Verbose, text);
             }
             return;
         }
         if peer.reports.insert(from, now).is_none() {
-            let (from, about) = (self.display_name(from), self.display_name(about));
+            let from = self.display_name(from);
+            let about = self.display_name(about);
             let text = format!("Node {from} sent a failure report about node {about}");
             self.log(Level::Verbose, text);
         }
@@ -176,7 +178,8 @@ impl Cluster {
     /// Handles a FAIL message, which reports that a majority of primaries consider a node failed.
     pub(crate) fn process_fail(&mut self, now: Millis, from: NodeId, about: NodeId) {
         if self.peers.get(&about).is_some_and(|peer| !peer.has_failed()) {
-            let (sender_name, name) = (self.display_name(from), self.display_name(about));
+            let sender_name = self.display_name(from);
+            let name = self.display_name(about);
             self.log(
                 Level::Notice,
                 format!("Node {sender_name} announced that node {name} has failed"),

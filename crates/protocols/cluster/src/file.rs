@@ -354,7 +354,8 @@ fn grant(word: &str) -> Result<Grant, LineError> {
         return Err(invalid());
     };
     let id = |word: &str| NodeId::parse(word.as_bytes()).ok_or_else(invalid);
-    let (name, target) = (id(name)?, id(target)?);
+    let name = id(name)?;
+    let target = id(target)?;
     Ok(Grant { name, target, above: number(above)?, slots: slot_list(slots)? })
 }
 
@@ -383,7 +384,8 @@ impl Cluster {
             text.push_str(&self.line(node, self.last_tick, None));
             text.push('\n');
         }
-        let (current, voted) = (self.current_epoch, self.voted.highest());
+        let current = self.current_epoch;
+        let voted = self.voted.highest();
         let _infallible = write!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
         for primary in self.peers.values() {
             if let Some((candidate, epoch, _)) = primary.voted

@@ -59,7 +59,9 @@ impl Cluster {
             return Err(MigrationStop::NotPrimary);
         }
         one.last_received = self.facts.unix;
-        let (source, target, slots) = (one.source, one.target, one.slots.clone());
+        let source = one.source;
+        let target = one.target;
+        let slots = one.slots.clone();
         Ok(MigrationTask { name, source, target, slots, granted_above: None })
     }
 

@@ -109,7 +109,8 @@ impl Cluster {
 
     /// Applies the summary to the PONG times of the nodes, and derives the next one from those.
     pub(crate) fn update_summary(&mut self, now: Millis) {
-        let (digest, unix) = (self.view().digest, self.facts.unix);
+        let digest = self.view().digest;
+        let unix = self.facts.unix;
         let replied =
             self.schedule.summary.filter(|one| one.digest == digest).map(|one| one.replied);
         let mut oldest = Some(now);
@@ -130,8 +131,8 @@ impl Cluster {
         items: Vec<Gossip>,
     ) {
         let node = sender.and_then(|id| self.peers.get(&id));
-        let (is_primary, primary) =
-            (node.is_some_and(Node::is_primary), node.and_then(Node::primary));
+        let is_primary = node.is_some_and(Node::is_primary);
+        let primary = node.and_then(Node::primary);
         for entry in items {
             if entry.id == self.myself.id {
                 continue;

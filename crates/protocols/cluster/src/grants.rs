@@ -73,7 +73,8 @@ impl Cluster {
     /// node may not reclaim them, the migration fails, and the source gets that result when it retries.
     pub(crate) fn reclaim_imported(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
         let Some(other) = self.node(claimant) else { return };
-        let (shard, epoch) = (self.shard_of(other), other.epoch);
+        let shard = self.shard_of(other);
+        let epoch = other.epoch;
         if self.transfers.unconfirmed.is_empty() || self.myself.epoch >= epoch {
             return;
         }

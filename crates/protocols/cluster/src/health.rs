@@ -140,9 +140,11 @@ impl Cluster {
         if !self.myself.is_voter() {
             return Vec::new();
         }
-        let (period, patience) = (Millis(self.settings.node_timeout.0 / 4), self.check_interval());
+        let period = Millis(self.settings.node_timeout.0 / 4);
+        let patience = self.check_interval();
         let is_within = |at: Option<Millis>, span| at.is_some_and(|at| now.since(at) < span);
-        let (mut needed, mut due) = (self.quorum(), Vec::new());
+        let mut needed = self.quorum();
+        let mut due = Vec::new();
         for peer in self.peers.values().filter(|peer| peer.is_voter()) {
             if is_within(peer.lease_start, period) {
                 needed = needed.saturating_sub(1);

@@ -11,7 +11,8 @@ impl Cluster {
     /// Builds the header that describes this node.
     pub(crate) fn header(&self) -> Header {
         let primary = self.my_primary().unwrap_or(&self.myself);
-        let (incomplete, withheld) = (self.is_incomplete(), self.withheld());
+        let incomplete = self.is_incomplete();
+        let withheld = self.withheld();
         let flags = self.myself.flags()
             | Flags::MYSELF
             | Flags::EXTENSIONS
@@ -151,7 +152,8 @@ impl Cluster {
     }
 
     fn extensions(&self) -> Vec<Extension> {
-        let (host, human) = (&self.myself.host_name, &self.myself.human_name);
+        let host = &self.myself.host_name;
+        let human = &self.myself.human_name;
         let items = |text: &String, kind: fn(String) -> Extension| {
             (!text.is_empty()).then(|| kind(text.clone()))
         };

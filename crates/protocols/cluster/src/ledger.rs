@@ -197,11 +197,13 @@ impl Ledger {
         let id = |word: Option<&str>| RunId::parse(word?.as_bytes());
         let number =
             |word: Option<&str>| word?.parse::<u64>().ok().filter(|&number| number < u64::MAX / 2);
-        let (own, sequence) = (id(words.next())?, number(words.next())?);
+        let own = id(words.next())?;
+        let sequence = number(words.next())?;
         let mut ledger = Ledger { sequence, ..Ledger::new(own, parse_slots(words.next()?)?) };
         while let Some(kind) = words.next() {
-            let (name, sequence, other) =
-                (id(words.next())?, number(words.next())?, id(words.next())?);
+            let name = id(words.next())?;
+            let sequence = number(words.next())?;
+            let other = id(words.next())?;
             match kind {
                 "import" if other == RunId::zero() => {
                     let (first, last) = name.as_str().split_at_checked(20)?;
@@ -218,7 +220,8 @@ impl Ledger {
                 "import" if other.as_str() == RECOVERY => ledger.is_recovering = true,
                 "import" => ledger.imports.push(Import { name, sequence, source: other }),
                 "export" if ledger.exports.len() < usize::from(SLOTS) => {
-                    let (node, slots) = (id(words.next())?, parse_slots(words.next()?)?);
+                    let node = id(words.next())?;
+                    let slots = parse_slots(words.next()?)?;
                     ledger.exports.push(Export { name, sequence, target: other, node, slots });
                 }
                 _ => return None,
@@ -276,7 +279,8 @@ mod tests {
 
     #[test]
     fn released_slots_are_retained_until_the_export_is_concluded() {
-        let (all, some): (SlotSet, SlotSet) = ((0..100).collect(), (10..20).collect());
+        let all: SlotSet = (0..100).collect();
+        let some: SlotSet = (10..20).collect();
         let target = (id(b'b'), id(b'c'));
         let ledger = Ledger::new(id(b'a'), all.clone()).released(id(b'1'), target, &some).unwrap();
         assert!(!ledger.owned.meets(&some) && ledger.retained() == all);
@@ -292,7 +296,8 @@ mod tests {
 
     #[test]
     fn each_owner_of_a_slot_supersedes_the_earlier_ones() {
-        let (all, some): (SlotSet, SlotSet) = ((0..100).collect(), (10..20).collect());
+        let all: SlotSet = (0..100).collect();
+        let some: SlotSet = (10..20).collect();
         let migrate = |source: &Ledger, target: &Ledger| {
             let source = source.released(id(b'1'), (target.id, id(b'c')), &some).unwrap();
             let import =

@@ -52,7 +52,8 @@ pub(crate) struct Link {
 
 impl Link {
     fn new(end: End, is_inbound: bool, now: Millis) -> Link {
-        let (peer_ip, own_ip) = (String::new(), String::new());
+        let peer_ip = String::new();
+        let own_ip = String::new();
         Link {
             end,
             is_inbound,
@@ -124,7 +125,8 @@ impl Cluster {
         if most == 0 || memory <= most {
             return;
         }
-        let (way, end) = (if link.is_inbound { "from" } else { "to" }, link.end);
+        let way = if link.is_inbound { "from" } else { "to" };
+        let end = link.end;
         let peer_name = match end {
             End::Node(id) | End::Handshake(id) => id.to_string(),
             End::Unknown => String::new(),
@@ -255,7 +257,8 @@ impl Cluster {
         let half = Millis(timeout.0 / 2);
         let is_longer =
             |since: Option<Millis>, span| since.is_none_or(|since| now.since(since) > span);
-        let (mut missing, mut dead) = (Vec::new(), Vec::new());
+        let mut missing = Vec::new();
+        let mut dead = Vec::new();
         for peer in self.peers.values() {
             let Some(id) = peer.outbound else {
                 missing.extend((now >= peer.next_connect).then_some(peer.id));
@@ -308,7 +311,8 @@ impl Cluster {
     /// Adds a node whose ID is known.
     pub(crate) fn add_peer(&mut self, node: Node) {
         if node.id != self.myself.id && !self.peers.contains_key(&node.id) {
-            let (added, shard_epoch) = (Some(self.last_tick), self.current_epoch);
+            let added = Some(self.last_tick);
+            let shard_epoch = self.current_epoch;
             self.peers.insert(node.id, Node { added, shard_epoch, ..node });
             self.changed(UnsavedChanges::Recoverable);
             self.role_changed();

@@ -160,7 +160,8 @@ impl Cluster {
     }
 
     fn claim_ledger(&mut self, now: Millis, ledger: &Ledger, may_claim: bool) {
-        let (is_promotion, before) = (!self.myself.is_primary(), self.myself.slots.clone());
+        let is_promotion = !self.myself.is_primary();
+        let before = self.myself.slots.clone();
         let mut owned = ledger.owned.without(&self.disputes.superseded);
         if !self.disputes.contests.is_empty() || ledger.is_recovering {
             // The other shard may have been forgotten, or a third one may have reported its claim.
@@ -299,7 +300,8 @@ impl Cluster {
     /// Handles an export whose slots the target has acquired, before the ledger records that.
     pub fn handle_exported(&mut self, name: RunId, slots: &SlotSet) {
         let owned = self.ledger().map(|ledger| ledger.owned.clone()).unwrap_or_default();
-        let (gone, target) = (slots.without(&owned), self.other_node(name).map(|node| node.id));
+        let gone = slots.without(&owned);
+        let target = self.other_node(name).map(|node| node.id);
         let listed = gone.and(&self.myself.slots);
         self.myself.slots = self.myself.slots.without(&gone);
         if let Some(target) =

@@ -22,7 +22,8 @@ impl Cluster {
     /// Handles an incoming message.
     pub fn handle_message(&mut self, now: Millis, link: LinkId, message: Message) {
         let Some(state) = self.links.get_mut(&link) else { return };
-        let (end, is_inbound) = (state.end, state.is_inbound);
+        let end = state.end;
+        let is_inbound = state.is_inbound;
         if let Some(count) = self.received.get_mut(usize::from(message.kind())) {
             *count += 1;
         }
@@ -434,7 +435,8 @@ impl Cluster {
         let bus_address = |at: &Address| (at.ip.clone(), at.bus_port);
         let has_moved = bus_address(&peer.address) != bus_address(&address);
         peer.address = address;
-        let (outbound, at) = (peer.outbound, peer.address.clone());
+        let outbound = peer.outbound;
+        let at = peer.address.clone();
         self.changed(UnsavedChanges::Recoverable);
         self.role_changed();
         if has_moved {

@@ -72,7 +72,8 @@ impl Cluster {
         if stranded.is_empty() || !self.myself.is_primary() {
             return;
         }
-        let (mut empty, mut last_owner) = (SlotSet::default(), None);
+        let mut empty = SlotSet::default();
+        let mut last_owner = None;
         for slot in stranded.iter() {
             let owner = self.peers.values().find(|peer| peer.slots.contains(slot));
             // Otherwise a command has unassigned the slot or returned it to this node since.

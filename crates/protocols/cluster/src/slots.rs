@@ -20,7 +20,8 @@ pub struct SlotSet {
 impl SlotSet {
     /// Parses the first and last slot of each range. The ranges must ascend, which bounds the work by the number of slots.
     pub fn parse_ranges<'a>(ranges: impl Iterator<Item = (&'a str, &'a str)>) -> Option<SlotSet> {
-        let (mut slots, mut next) = (SlotSet::default(), 0);
+        let mut slots = SlotSet::default();
+        let mut next = 0;
         for (first, last) in ranges {
             let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
             if first < next || last < first || last >= SLOTS {
@@ -35,7 +36,8 @@ impl SlotSet {
     /// Creates a set from a bitmap.
     pub fn from_bytes(bytes: &[u8; SET_BYTES]) -> SlotSet {
         let (eights, _) = bytes.as_chunks();
-        let (mut edges, mut before) = (SmallVec::new(), 0);
+        let mut edges = SmallVec::new();
+        let mut before = 0;
         for (at, &eight) in (0..SLOTS).step_by(64).zip(eights) {
             let word = u64::from_le_bytes(eight);
             // Each bit that differs from the previous one is an edge.
@@ -54,7 +56,8 @@ impl SlotSet {
     pub fn to_bytes(&self) -> [u8; SET_BYTES] {
         let mut bytes = [0; SET_BYTES];
         for &[start, end] in self.pairs() {
-            let (head, tail) = (0xff << (start % 8), 0xff >> (7 - (end - 1) % 8));
+            let head = 0xff << (start % 8);
+            let tail = 0xff >> (7 - (end - 1) % 8);
             match bytes.get_mut(usize::from(start / 8)..=usize::from((end - 1) / 8)) {
                 Some([only]) => *only |= head & tail,
                 Some([first, middle @ .., last]) => {
@@ -154,9 +157,12 @@ impl SlotSet {
 
     /// Returns the slots for which `keeps` is true, given whether each set contains them.
     fn combine(&self, other: &SlotSet, keeps: impl Fn(bool, bool) -> bool) -> SlotSet {
-        let (mut edges, mut left, mut right) = (SmallVec::new(), 0, 0);
+        let mut edges = SmallVec::new();
+        let mut left = 0;
+        let mut right = 0;
         loop {
-            let (one, other) = (self.edges.get(left), other.edges.get(right));
+            let one = self.edges.get(left);
+            let other = other.edges.get(right);
             let Some(&edge) = one.into_iter().chain(other).min() else { return SlotSet { edges } };
             left += usize::from(one == Some(&edge));
             right += usize::from(other == Some(&edge));
@@ -241,17 +247,20 @@ mod tests {
     fn operations_agree_with_an_ordered_set() {
         let mut random = base::random::Random::from_seed(1);
         let mut draw = || -> BTreeSet<u16> {
-            let (base, count) = ([0, SLOTS - 40][usize::from(random.one_in(2))], random.below(60));
+            let base = [0, SLOTS - 40][usize::from(random.one_in(2))];
+            let count = random.below(60);
             (0..count).map(|_| base + u16::try_from(random.below(40)).unwrap()).collect()
         };
         for _ in 0..500 {
-            let (one, other) = (draw(), draw());
+            let one = draw();
+            let other = draw();
             let [left, right]: [SlotSet; 2] =
                 [&one, &other].map(|set| set.iter().copied().collect());
             assert!(left.and(&right).iter().eq(&one & &other));
             assert!(left.or(&right).iter().eq(&one | &other));
             assert!(left.without(&right).iter().eq(&one - &other));
-            let (mut union, mut difference) = (left.clone(), left.clone());
+            let mut union = left.clone();
+            let mut difference = left.clone();
             right.ranges().into_iter().for_each(|(first, last)| union.insert_range(first, last));
             right.iter().for_each(|slot| difference.remove(slot));
             assert_eq!((union, difference), (left.or(&right), left.without(&right)));

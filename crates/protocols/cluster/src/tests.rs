@@ -122,7 +122,8 @@ fn replica_replaces_a_failed_primary() {
 fn a_late_header_does_not_undo_a_promotion() {
     for command in ["failover", "failover force", "failover takeover"] {
         let mut net = Net::cluster(3, 3);
-        let (promoted, as_replica) = (net.id(3), net.machine(3).header());
+        let promoted = net.id(3);
+        let as_replica = net.machine(3).header();
         net.ok(3, command);
         net.wait(4_000, |net| !net.machine(0).is_primary());
         net.run(1_000);
@@ -455,8 +456,10 @@ fn a_primary_whose_disk_is_full_takes_no_epoch_for_a_collision() {
 #[test]
 fn replaced_primary_gets_an_update_on_its_own_connection() {
     let mut net = Net::cluster(3, 3);
-    let (old, header) = (net.id(0), net.machine(0).header());
-    let (successor, slots) = (net.id(3), net.machine(0).own_slots());
+    let old = net.id(0);
+    let header = net.machine(0).header();
+    let successor = net.id(3);
+    let slots = net.machine(0).own_slots();
     let now = net.now;
     let voter = net.machine(1);
     voter.process_update(now, successor, 99, &slots);
@@ -475,7 +478,8 @@ fn replaced_primary_gets_an_update_on_its_own_connection() {
 fn successor_serves_once_its_promotion_is_saved() {
     let mut net = Net::cluster(3, 3);
     net.hosts[3].disk_fails = true;
-    let (now, epoch) = (net.now, net.machine(3).current_epoch + 1);
+    let now = net.now;
+    let epoch = net.machine(3).current_epoch + 1;
     net.set_current_epoch(3, epoch);
     net.machine(3).promote_self(now, epoch);
     net.machine(3).finish();
@@ -574,7 +578,8 @@ fn a_forgotten_node_stays_out_for_a_minute() {
 #[test]
 fn a_moved_slot_has_one_owner_everywhere() {
     let mut net = Net::cluster(3, 3);
-    let (source, target) = (net.id(0), net.id(1));
+    let source = net.id(0);
+    let target = net.id(1);
     net.ok(1, &format!("setslot 7 importing {source}"));
     net.ok(0, &format!("setslot 7 migrating {target}"));
     net.ok(1, &format!("setslot 7 node {target}"));
@@ -588,7 +593,8 @@ fn a_moved_slot_has_one_owner_everywhere() {
 #[test]
 fn uninvolved_node_saves_once_per_second_during_migrations() {
     let mut net = Net::cluster(3, 0);
-    let (source, target) = (net.id(0), net.id(1));
+    let source = net.id(0);
+    let target = net.id(1);
     let before = net.hosts[2].saves;
     for slot in 0..50 {
         net.ok(1, &format!("setslot {slot} importing {source}"));
@@ -677,7 +683,8 @@ fn migration_continues_after_a_failover_at_either_end() {
 #[test]
 fn target_claims_a_slot_that_the_source_releases_first() {
     let mut net = Net::cluster(3, 0);
-    let (source, target) = (net.id(0), net.id(1));
+    let source = net.id(0);
+    let target = net.id(1);
     net.ok(1, &format!("setslot 7 importing {source}"));
     net.ok(0, &format!("setslot 7 migrating {target}"));
     net.ok(0, &format!("setslot 7 node {target}"));

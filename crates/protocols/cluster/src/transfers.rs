@@ -425,7 +425,8 @@ impl Cluster {
     /// Claims slots that were granted to this node.
     pub(crate) fn take_over(&mut self, now: Millis, name: RunId, above: u64) {
         let Some(one) = self.transfers.get(name) else { return };
-        let (slots, source) = (one.slots.clone(), one.source);
+        let slots = one.slots.clone();
+        let source = one.source;
         self.claim(&slots);
         let taken =
             UnconfirmedImport { name, source, slots: slots.clone(), at: now, has_lapsed: false };
@@ -512,7 +513,8 @@ impl Cluster {
     fn granted_to_predecessor(&mut self, with_keys: &SlotSet) -> (SlotSet, SlotSet) {
         self.close_grants();
         let grants = std::mem::take(&mut self.transfers.grants);
-        let (mut granted, mut gone) = (SlotSet::default(), SlotSet::default());
+        let mut granted = SlotSet::default();
+        let mut gone = SlotSet::default();
         for (slots, above) in grants {
             let is_void = |node: &&Node| node.epoch > above && node.id != self.myself.id;
             let elsewhere = self.nodes().filter(is_void);

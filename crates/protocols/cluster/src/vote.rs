@@ -145,8 +145,11 @@ impl Cluster {
         }
         let is_newer = |node: &&Node| node.epoch > header.epoch && node.slots.meets(&header.slots);
         if let Some(owner) = self.nodes().find(is_newer) {
-            let (owner, epoch, claimed) = (owner.id, owner.epoch, header.epoch);
-            return Err(VoteRefusal::NewerClaim { owner, epoch, claimed });
+            return Err(VoteRefusal::NewerClaim {
+                owner: owner.id,
+                epoch: owner.epoch,
+                claimed: header.epoch,
+            });
         }
         Ok(())
     }

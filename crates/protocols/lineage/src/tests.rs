@@ -16,7 +16,8 @@ fn at(replid: usize, offset: u64) -> Position {
 
 impl Position {
     fn branched(self, previous: usize, offset: u64) -> Position {
-        let (previous_replid, branch_offset) = (Some(id(previous)), Some(Offset(offset)));
+        let previous_replid = Some(id(previous));
+        let branch_offset = Some(Offset(offset));
         Position { previous_replid, branch_offset, ..self }
     }
 
@@ -169,7 +170,8 @@ impl History {
 fn histories(steps: &[(usize, usize, usize)]) -> Vec<History> {
     let mut histories = vec![History { writes: vec![1; 3], start: at(1, 0) }];
     for &(parent, lag, count) in steps {
-        let (parent, replid) = (parent % histories.len(), histories.len() + 1);
+        let parent = parent % histories.len();
+        let replid = histories.len() + 1;
         let (inherited, Position { offset, .. }) = histories[parent].node(lag);
         let writes = [inherited, &vec![replid; count]].concat();
         let start = at(replid, offset.0).branched(parent + 1, offset.0);

@@ -47,7 +47,8 @@ impl FrameDecoder {
     /// Returns the content of the frames that `input` completes, or `None` if one is invalid.
     pub(crate) fn decode(&mut self, input: &[u8]) -> Option<Vec<u8>> {
         self.rest.extend_from_slice(input);
-        let (mut unread, mut out) = (self.rest.as_slice(), Vec::new());
+        let mut unread = self.rest.as_slice();
+        let mut out = Vec::new();
         while let Some((header, after)) = unread.split_first_chunk::<HEADER_BYTES>() {
             let lengths = u64::from_le_bytes(*header);
             let stored = usize::try_from(lengths & u64::from(u32::MAX)).ok()?;
@@ -76,7 +77,8 @@ mod tests {
 
     #[test]
     fn a_long_repetitive_stream_shrinks() {
-        let (stream, mut framed) = (b"*1\r\n$4\r\nPING\r\n".repeat(50_000), Vec::new());
+        let stream = b"*1\r\n$4\r\nPING\r\n".repeat(50_000);
+        let mut framed = Vec::new();
         FrameEncoder::default().encode(&stream, &mut framed);
         assert!(framed.len() < stream.len() / 10);
         assert_eq!(FrameDecoder::default().decode(&framed), Some(stream));
@@ -88,7 +90,9 @@ mod tests {
             writes in prop::collection::vec(prop::collection::vec(0..3_u8, 0..200), 0..5),
             piece in 1..50_usize,
         ) {
-            let (mut encoder, mut decoder, mut framed) = (FrameEncoder::default(), FrameDecoder::default(), Vec::new());
+            let mut encoder = FrameEncoder::default();
+            let mut decoder = FrameDecoder::default();
+            let mut framed = Vec::new();
             for bytes in &writes {
                 encoder.encode(bytes, &mut framed);
             }

@@ -155,8 +155,8 @@ mod tests {
 
     #[test]
     fn reply_round_trips() {
-        let (group, node) =
-            (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
+        let group = RunId::parse(&[b'a'; 40]).unwrap();
+        let node = RunId::parse(&[b'b'; 40]).unwrap();
         let identity = Identity { group, node, epoch: 7 };
         let [first, mut promoted, mut restarted] = [History::new(group); 3];
         restarted.reload(Offset(4), node);
@@ -197,7 +197,8 @@ mod tests {
 
     #[test]
     fn epochs_compare_within_a_group_only() {
-        let (a, b) = (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
+        let a = RunId::parse(&[b'a'; 40]).unwrap();
+        let b = RunId::parse(&[b'b'; 40]).unwrap();
         let local = Identity { group: a, node: a, epoch: 5 };
         let rows: &[(Option<RunId>, Option<u64>, bool)] = &[
             (Some(a), Some(4), true),
@@ -215,7 +216,8 @@ mod tests {
 
     #[test]
     fn node_joins_the_group_whose_data_it_loads() {
-        let (a, b) = (RunId::parse(&[b'a'; 40]).unwrap(), RunId::parse(&[b'b'; 40]).unwrap());
+        let a = RunId::parse(&[b'a'; 40]).unwrap();
+        let b = RunId::parse(&[b'b'; 40]).unwrap();
         let local = Identity { group: a, node: a, epoch: 5 };
         let peer = |group| {
             Some(PeerIdentity { group, node: Some(b), epoch: Some(3), ..PeerIdentity::default() })

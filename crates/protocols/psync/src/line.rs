@@ -41,7 +41,8 @@ mod tests {
     fn joins_lines_split_at_any_position() {
         let text: &[u8] = b"\n+OK\r\nab\r\n";
         for split in 0..=text.len() {
-            let (mut buffer, mut lines) = (LineBuffer::default(), Vec::new());
+            let mut buffer = LineBuffer::default();
+            let mut lines = Vec::new();
             for mut part in [&text[..split], &text[split..]] {
                 while let Some(line) = buffer.take(&mut part).unwrap() {
                     lines.push(line);

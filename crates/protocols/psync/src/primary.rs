@@ -326,7 +326,8 @@ impl Primary {
 
     /// Updates the settings. A new PING period is measured from the last PING.
     pub fn set_settings(&mut self, settings: PrimarySettings) {
-        let (before, period) = (self.settings.ping_period, settings.ping_period);
+        let before = self.settings.ping_period;
+        let period = settings.ping_period;
         self.next_ping = self.next_ping.map(|at| (at + period).since(before));
         self.settings = settings;
     }

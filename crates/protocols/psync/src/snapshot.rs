@@ -120,7 +120,9 @@ mod tests {
             };
             wire.extend_from_slice(b"*1\r\n");
             let mut decoder = Decoder::parse(&header).unwrap();
-            let (mut got, mut rest, mut ended) = (Vec::new(), &wire[..], by_length && data.is_empty());
+            let mut got = Vec::new();
+            let mut rest = &wire[..];
+            let mut ended = by_length && data.is_empty();
             for cut in chunk_sizes.iter().cycle() {
                 if ended || rest.is_empty() {
                     break;

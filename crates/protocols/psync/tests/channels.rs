@@ -205,7 +205,9 @@ impl TestPrimary {
 
     /// Returns the bytes sent on each connection, and the other actions.
     fn take_output(&mut self) -> (String, String, Vec<primary::Action>) {
-        let (mut main, mut side, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        let mut main = Vec::new();
+        let mut side = Vec::new();
+        let mut others = Vec::new();
         while let Some(action) = self.0.poll_action() {
             match action {
                 primary::Action::Log(..) | primary::Action::RetainBacklog(_) => {}

@@ -187,7 +187,8 @@ fn invalid_input_closes_the_link() {
 fn damage_causes_no_panic() {
     for sample in [&LZ4[..400], &ZSTD[..400]] {
         for (at, bit) in (0..sample.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
-            let (mut damaged, mut decoder) = (sample.to_vec(), StreamDecoder::default());
+            let mut damaged = sample.to_vec();
+            let mut decoder = StreamDecoder::default();
             damaged[at] ^= 1 << bit;
             decoder.push(&damaged);
             let _ = decoder.decode();

@@ -90,7 +90,8 @@ fn receive(bytes: &[u8], mut next_len: impl FnMut() -> usize, resume: Option<Res
     let mut replica = Replica::new(settings);
     replica.follow(Millis(0), HostPort::new("h", 1), resume);
     replica.handle_connected(Millis(0));
-    let (mut outcome, mut rest) = (Outcome::default(), bytes);
+    let mut outcome = Outcome::default();
+    let mut rest = bytes;
     loop {
         while let Some(action) = replica.poll_action() {
             match action {
@@ -124,7 +125,8 @@ fn receive(bytes: &[u8], mut next_len: impl FnMut() -> usize, resume: Option<Res
 #[test]
 fn replica_handles_any_bytes_split_at_any_position() {
     let mut random = Random::from_seed(1);
-    let (mut synced, mut streamed) = (0, 0);
+    let mut synced = 0;
+    let mut streamed = 0;
     for input in 0..INPUTS {
         let bytes = conversation(&mut random);
         let resume = random
@@ -173,7 +175,8 @@ const WORDS: &[&str] = &[
 fn primary_handles_any_requests_in_any_order() {
     const LOG_END: Offset = Offset(1000);
     let mut random = Random::from_seed(2);
-    let (mut most_online, mut steps) = (0, 0);
+    let mut most_online = 0;
+    let mut steps = 0;
     while steps < INPUTS {
         let settings = PrimarySettings {
             diskless: random.one_in(2),
@@ -184,7 +187,8 @@ fn primary_handles_any_requests_in_any_order() {
             ..PrimarySettings::default()
         };
         let mut primary = Primary::new(settings, History::new(id(REPLID)));
-        let (mut now, mut scans) = (Millis(0), Vec::new());
+        let mut now = Millis(0);
+        let mut scans = Vec::new();
         for _ in 0..500 {
             steps += 1;
             let replica = ReplicaId(random.below(4));

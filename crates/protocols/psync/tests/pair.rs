@@ -489,9 +489,11 @@ fn parse(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
     }
     let mut lines = text.split_inclusive("\r\n");
     let count: usize = lines.next()?.strip_prefix('*')?.strip_suffix("\r\n")?.parse().ok()?;
-    let (mut args, mut used) = (Vec::new(), text.find("\r\n")? + 2);
+    let mut args = Vec::new();
+    let mut used = text.find("\r\n")? + 2;
     for _ in 0..count {
-        let (header, value) = (lines.next()?, lines.next()?);
+        let header = lines.next()?;
+        let value = lines.next()?;
         args.push(value.strip_suffix("\r\n")?.as_bytes().to_vec());
         used += header.len() + value.len();
     }

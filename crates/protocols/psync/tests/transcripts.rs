@@ -182,7 +182,8 @@ fn a_link_that_was_up_is_down_since_it_was_redirected() {
 /// Returns an ACK with FACK, in the format of Redis 7.2.
 fn ack_with_file(offset: u64, durable: u64) -> String {
     let bulk = |number: u64| format!("${}\r\n{number}\r\n", number.to_string().len());
-    let (offset, durable) = (bulk(offset), bulk(durable));
+    let offset = bulk(offset);
+    let durable = bulk(durable);
     format!("*5\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n{offset}$4\r\nFACK\r\n{durable}")
 }
 
@@ -307,7 +308,8 @@ fn failed_full_syncs_back_off_exponentially() {
         let mut harness = TestReplica::following(settings(), None);
         harness.introduce();
         harness.receive(ACCEPTED);
-        let (mut times, mut before) = (Vec::new(), 0);
+        let mut times = Vec::new();
+        let mut before = 0;
         for _ in 0..9 {
             harness.receive(&format!("+FULLRESYNC {REPLID} 42\r\n$9\r\n"));
             end(&mut harness);
@@ -520,7 +522,8 @@ fn identity(group: char, epoch: u64) -> Identity {
 fn primary_with_an_older_epoch_does_not_replace_local_data() {
     // (the primary's reply, the replica has data, time since the first attempt) -> refused
     let redoubt = |group: char, epoch: u64| {
-        let (group, node) = (group.to_string().repeat(40), "8".repeat(40));
+        let group = group.to_string().repeat(40);
+        let node = "8".repeat(40);
         format!("+OK redoubt-group-id {group} redoubt-node-id {node} redoubt-epoch {epoch}\r\n")
     };
     let redis_reply = "-ERR Unrecognized REPLCONF option: redoubt-group-id\r\n".to_owned();
@@ -557,7 +560,8 @@ fn primary_with_an_older_epoch_does_not_replace_local_data() {
 #[test]
 fn primary_that_restarts_with_less_data_does_not_empty_its_replicas() {
     let identity_reply = |group: char, node: char| {
-        let (group, node) = (group.to_string().repeat(40), node.to_string().repeat(40));
+        let group = group.to_string().repeat(40);
+        let node = node.to_string().repeat(40);
         format!("+OK redoubt-group-id {group} redoubt-node-id {node} redoubt-epoch 0\r\n")
     };
     let redis_reply = "-ERR Unrecognized REPLCONF option: redoubt-group-id\r\n".to_owned();
@@ -609,7 +613,8 @@ fn primary_that_restarts_with_less_data_does_not_empty_its_replicas() {
 
 #[test]
 fn new_primary_that_lost_its_data_does_not_empty_unsynced_replicas() {
-    let (scratch, other) = (" redoubt-from-scratch yes", &*"e".repeat(40));
+    let scratch = " redoubt-from-scratch yes";
+    let other = &*"e".repeat(40);
     let intact = Some(Resume { replid: id(REPLID), applied: Offset(10) });
     for (resume, group, more, replid, offset, refused) in [
         (intact, 'a', scratch, other, 0, true),
@@ -690,7 +695,8 @@ impl TestPrimary {
 
     /// Returns the bytes sent to replica 1, and the other actions except log lines.
     fn take_output(&mut self) -> (String, Vec<primary::Action>) {
-        let (mut sent, mut others) = (String::new(), Vec::new());
+        let mut sent = String::new();
+        let mut others = Vec::new();
         while let Some(action) = self.0.poll_action() {
             match action {
                 primary::Action::Log(..) => {}

@@ -15,8 +15,8 @@ impl Quorum {
 
     /// Compares the log and the vote of a starting voter with its watermark.
     pub(crate) fn verify_files(&mut self, host: &mut impl Host, mut vote: Vote) {
-        let (Watermark { ballot, log }, position) =
-            (host.watermark(), self.position(&host.facts()));
+        let Watermark { ballot, log } = host.watermark();
+        let position = self.position(&host.facts());
         if let Some(Ballot { id, term, has_voted }) = ballot
             && id == vote.id
             && (term, has_voted) > (vote.term, vote.voted_for.is_some())

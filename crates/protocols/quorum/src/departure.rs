@@ -48,7 +48,8 @@ impl Quorum {
     pub(crate) fn begin_departure(&mut self, host: &impl Host, marker: &Marker) {
         let Some(Voter { id, address }) = marker.author().cloned() else { return };
         let primary = Primary { id, address, node: self.settings.node, term: marker.term };
-        let (remaining, now) = (marker.others(id).cloned().collect(), host.now());
+        let remaining = marker.others(id).cloned().collect();
+        let now = host.now();
         self.disabled = Some((marker.group, primary));
         self.departure = Some(Departure { remaining, since: now, notify_at: now });
     }
@@ -59,12 +60,14 @@ impl Quorum {
         else {
             return;
         };
-        let (now, is_complete) = (host.now(), departure.remaining.is_empty());
+        let now = host.now();
+        let is_complete = departure.remaining.is_empty();
         if now >= departure.notify_at {
             departure.notify_at = now + self.settings.heartbeat_period();
             for Voter { id: to, address } in &departure.remaining {
-                let (from, term, body) =
-                    (primary.id, primary.term, RequestBody::Disable(primary.clone()));
+                let from = primary.id;
+                let term = primary.term;
+                let body = RequestBody::Disable(primary.clone());
                 host.send(address, Request { group: *group, from, to: *to, term, body });
             }
         }

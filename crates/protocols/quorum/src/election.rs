@@ -47,7 +47,8 @@ impl Quorum {
         log: Position,
     ) -> ResponseBody {
         let term = request.term;
-        let (now, position) = (host.now(), self.position(&host.facts()));
+        let now = host.now();
+        let position = self.position(&host.facts());
         if self.is_voter && !self.may_vote() {
             return ResponseBody::Abstains(position);
         }
@@ -185,7 +186,8 @@ impl Quorum {
 
     /// Handles a response to a member that is not the primary.
     pub(crate) fn count_response(&mut self, host: &mut impl Host, response: &Response) {
-        let (own_term, marker) = (self.term(), self.marker(&host.facts()));
+        let own_term = self.term();
+        let marker = self.marker(&host.facts());
         if marker.is_none_or(|marker| marker.voter(response.from).is_none()) {
             return;
         }

@@ -60,7 +60,8 @@ impl Quorum {
             return ResponseBody::Nothing;
         }
         let Some(vote) = self.vote else { return ResponseBody::Nothing };
-        let (now, follower) = (host.now(), &self.follower);
+        let now = host.now();
+        let follower = &self.follower;
         // The saved lease may shrink only once it covers the longer ones that are still running.
         let is_covered = follower.promised_until <= now + heartbeat.lease;
         let lease = if is_covered { heartbeat.lease } else { vote.lease };
@@ -77,7 +78,8 @@ impl Quorum {
             self.follower.primary = Some(primary);
             self.resume(host);
         }
-        let (now, facts) = (host.now(), host.facts());
+        let now = host.now();
+        let facts = host.facts();
         let delay = self.election_delay(host);
         let follower = &mut self.follower;
         (follower.heard_at, follower.reported) = (Some(now), (heartbeat.commit, heartbeat.in_sync));
@@ -91,7 +93,8 @@ impl Quorum {
             follower.promised_until.max(now + self.settings.election_timeout) + delay;
         self.become_voter(host, &facts);
         self.finish_log_recovery(host, &facts, heartbeat.commit);
-        let (is_synced, health) = (facts.durable >= Some(facts.end), host.health());
+        let is_synced = facts.durable >= Some(facts.end);
+        let health = host.health();
         ResponseBody::Accepted {
             lease_end: heartbeat.lease_end,
             is_voter: self.may_vote(),
@@ -130,7 +133,8 @@ impl Quorum {
 
     /// Returns a delay that differs between the voters.
     pub(crate) fn election_delay(&self, host: &mut impl Host) -> Millis {
-        let (marker, own) = (self.marker(&host.facts()), self.vote.map(|vote| vote.id));
+        let marker = self.marker(&host.facts());
+        let own = self.vote.map(|vote| vote.id);
         let voters = marker.iter().flat_map(|marker| &marker.voters);
         let rank = voters.take_while(|voter| Some(voter.id) != own).count() as u64;
         Millis(STAGGER * rank + STAGGER / 2 + host.random() % (STAGGER / 2))
@@ -203,7 +207,8 @@ impl Quorum {
         self.started_empty_at = None;
         self.end_departure(host)?;
         // An ID from the invitation could be one under which this server has voted before it lost its data.
-        let (group, id) = (request.group, host.generate_id());
+        let group = request.group;
+        let id = host.generate_id();
         self.vote = Some(Vote::new(group, id));
         self.follower = Follower { heard_at: Some(host.now()), ..Follower::default() };
         host.set_membership(Membership::Member { group, id });

@@ -83,7 +83,8 @@ impl Quorum {
 
     /// Ends this server's term, and gives the other voters the first chance in the election.
     pub(crate) fn step_down(&mut self, host: &mut impl Host, facts: &Facts, cause: Impairment) {
-        let (now, marker) = (host.now(), self.marker(facts));
+        let now = host.now();
+        let marker = self.marker(facts);
         // A voter without a replication link is never in sync, but may have every committed byte.
         let responds =
             |voter: &&Voter| self.voter_state(now, facts, voter.id) == VoterState::Syncing;

@@ -73,7 +73,8 @@ impl Leader {
 impl Quorum {
     /// Becomes the primary of the current term, whose first marker is `marker`.
     pub(crate) fn begin_term(&mut self, host: &mut impl Host, marker: Marker) {
-        let (now, term) = (host.now(), self.term());
+        let now = host.now();
+        let term = self.term();
         let has_own_vote = self.vote.is_some_and(|vote| vote.voted_for == Some(vote.id));
         invariant!(
             has_own_vote && self.may_vote(),
@@ -166,7 +167,9 @@ impl Quorum {
 
     /// Handles a response to the primary.
     pub(crate) fn note_replica(&mut self, host: &mut impl Host, response: &Response) {
-        let (term, now, marker) = (self.term(), host.now(), self.marker(&host.facts()));
+        let term = self.term();
+        let now = host.now();
+        let marker = self.marker(&host.facts());
         if marker.is_none_or(|marker| marker.voter(response.from).is_none()) {
             return;
         }

@@ -304,7 +304,8 @@ impl Quorum {
 
     /// Runs the timers, and acts on changes of the server's state. May be called early.
     pub fn handle_timeout(&mut self, host: &mut impl Host) {
-        let (now, facts) = (host.now(), host.facts());
+        let now = host.now();
+        let facts = host.facts();
         self.checked_at = now;
         self.disk.update(now, facts.durable.unwrap_or_default(), facts.end);
         if matches!(self.role, Role::Leader(_)) {

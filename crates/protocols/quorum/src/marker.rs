@@ -129,11 +129,14 @@ impl Marker {
     }
 
     pub(crate) fn read(words: &mut Words<'_>) -> Option<Marker> {
-        let (group, term) = (words.after(Marker::NAME)?.id()?, words.number()?);
-        let (at, is_final) = (words.offset()?, words.flag()?);
+        let group = words.after(Marker::NAME)?.id()?;
+        let term = words.number()?;
+        let at = words.offset()?;
+        let is_final = words.flag()?;
         let count = words.number().filter(|count| (1..=VOTERS_MAX as u64).contains(count))?;
         let voters = (0..count).map(|_| Some(Voter { id: words.id()?, address: words.address()? }));
-        let (voters, earlier) = (voters.collect::<Option<_>>()?, Position::read_ends(words)?);
+        let voters = voters.collect::<Option<_>>()?;
+        let earlier = Position::read_ends(words)?;
         let next = || words.take("replaces").then(|| words.id().zip(Position::read(words)));
         let replaced = std::iter::from_fn(next).take(HISTORY_MAX).collect::<Option<_>>()?;
         let recovered_at = if words.take("recovered") { words.millis()? } else { Millis(0) };

@@ -84,7 +84,8 @@ impl Quorum {
         if self.change.is_some() || is_switching {
             return Err(ChangeError::Busy);
         }
-        let (now, facts) = (host.now(), host.facts());
+        let now = host.now();
+        let facts = host.facts();
         let (sender, address) = match &change {
             Change::Bootstrap { others, .. } if let Some(address) = repeated(others) => {
                 return Err(ChangeError::SharedAddress(address.clone()));
@@ -153,7 +154,8 @@ impl Quorum {
         self.end_departure(host)?;
         host.prepare(None)?;
         self.started_empty_at = None;
-        let (group, id) = (host.generate_id(), host.generate_id());
+        let group = host.generate_id();
+        let id = host.generate_id();
         Ok(Vote { term: facts.epoch + 1, voted_for: Some(id), ..Vote::new(group, id) })
     }
 
@@ -252,7 +254,8 @@ impl Quorum {
 
     /// Returns whether the change is complete.
     fn step(&mut self, host: &mut impl Host, change: &mut Pending) -> Result<bool, ChangeError> {
-        let (now, facts) = (host.now(), host.facts());
+        let now = host.now();
+        let facts = host.facts();
         let is_bootstrap = matches!(change.change, Change::Bootstrap { .. });
         if self.vote.is_none() && !is_bootstrap {
             return self.check_departure(now).map(|()| self.departure.is_none());
@@ -274,7 +277,8 @@ impl Quorum {
         if facts.commit <= marker.at {
             return Ok(false);
         }
-        let (voters, is_final) = (self.next_voters(&facts, &marker, change)?, change.is_disable());
+        let voters = self.next_voters(&facts, &marker, change)?;
+        let is_final = change.is_disable();
         if let Some(voters) =
             voters.filter(|voters| *voters != marker.voters || is_final != marker.is_final)
         {

@@ -116,7 +116,8 @@ impl MemoryHost {
         let (Membership::Member { id, .. }, Some(marker)) = (self.membership, self.marker()) else {
             return;
         };
-        let (marker, end) = (Arc::clone(marker), self.end());
+        let marker = Arc::clone(marker);
+        let end = self.end();
         if let Some(tenure) = &mut self.tenure {
             let commit = marker.commit_offset((id, tenure.start), end, &self.acks);
             tenure.commit = tenure.commit.max(commit.unwrap_or_default());
@@ -249,7 +250,8 @@ impl Server {
     /// # Panics
     /// Panics if the vote file must change and the disk fails.
     pub fn restart(&mut self) {
-        let (file, host) = (self.host.file.clone(), &mut self.host);
+        let file = self.host.file.clone();
+        let host = &mut self.host;
         host.follow(None);
         (host.is_primary, host.is_paused, host.membership) = (true, false, Membership::Off);
         self.machine =
@@ -265,7 +267,8 @@ impl Server {
     /// Resets the timers and statistics, so that states which differ only in them are equal. The server then never
     /// starts an election by itself, and never refuses a pre-vote because it has a primary.
     pub fn forget_time(&mut self) {
-        let (machine, now) = (&mut self.machine, self.host.now);
+        let machine = &mut self.machine;
+        let now = self.host.now;
         let follower = &mut machine.follower;
         (follower.election_at, follower.promised_until) = (Millis(u64::MAX), Millis(0));
         (follower.heard_at, follower.reported) =
@@ -416,7 +419,8 @@ impl Group {
         let Some(source) = source.filter(|&source| !self.0[source].host.refuses_replicas) else {
             return false;
         };
-        let (theirs, own) = (&self.0[source].host, &self.0[index].host);
+        let theirs = &self.0[source].host;
+        let own = &self.0[index].host;
         let Membership::Member { group, id } = own.membership else { return false };
         let position =
             |host: &MemoryHost| Position::of(group, host.marker().map(Arc::as_ref), host.end());
@@ -427,7 +431,8 @@ impl Group {
         } else {
             return false;
         };
-        let (log, has_changed) = (theirs.log[..len].to_vec(), theirs.log[..len] != own.log);
+        let log = theirs.log[..len].to_vec();
+        let has_changed = theirs.log[..len] != own.log;
         self.server(index).host.log = log;
         let primary = &mut self.server(source).host;
         if primary.is_primary {

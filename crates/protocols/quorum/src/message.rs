@@ -158,7 +158,8 @@ pub enum ResponseBody {
 
 impl Primary {
     fn parse(words: &mut Words<'_>) -> Option<Primary> {
-        let (id, address) = (words.id()?, words.address()?);
+        let id = words.id()?;
+        let address = words.address()?;
         Some(Primary { id, address, node: words.id()?, term: words.number()? })
     }
 
@@ -171,7 +172,10 @@ impl Request {
     /// Parses a line. Additional words are ignored, so that later versions can add some.
     pub fn parse(line: &[u8]) -> Option<Request> {
         let mut words = Words::new(line)?;
-        let (group, from, to, term) = (words.id()?, words.id()?, words.id()?, words.number()?);
+        let group = words.id()?;
+        let from = words.id()?;
+        let to = words.id()?;
+        let term = words.number()?;
         let body = match words.word()? {
             "pre-vote" => {
                 let position = Position::read(&mut words)?;
@@ -236,7 +240,9 @@ impl Response {
     /// Parses a line.
     pub fn parse(line: &[u8]) -> Option<Response> {
         let mut words = Words::new(line)?;
-        let (group, from, term) = (words.id()?, words.id()?, words.number()?);
+        let group = words.id()?;
+        let from = words.id()?;
+        let term = words.number()?;
         let body = match words.word()? {
             "pre-vote" => ResponseBody::PreVote {
                 term: words.number()?,

@@ -32,7 +32,8 @@ impl Quorum {
         is_forced: bool,
     ) -> Result<String, ChangeError> {
         self.require_no_primary(host)?;
-        let (now, facts) = (host.now(), host.facts());
+        let now = host.now();
+        let facts = host.facts();
         let (Some(vote), Some(marker)) = (self.vote, self.marker(&facts)) else {
             return Err(ChangeError::NoGroup);
         };
@@ -97,7 +98,9 @@ impl Quorum {
         address: HostPort,
     ) -> Result<(), ChangeError> {
         self.fence(host, "the group is being recovered");
-        let (group, id, facts) = (host.generate_id(), host.generate_id(), host.facts());
+        let group = host.generate_id();
+        let id = host.generate_id();
+        let facts = host.facts();
         let term = self.term().max(facts.epoch) + 1;
         let replaced =
             [(old.group, self.position(&facts))].into_iter().chain(old.replaced.iter().copied());
@@ -256,7 +259,8 @@ impl Quorum {
     }
 
     fn require_no_primary(&self, host: &impl Host) -> Result<(), ChangeError> {
-        let (status, is_leader) = (self.status(host), matches!(self.role, Role::Leader(_)));
+        let status = self.status(host);
+        let is_leader = matches!(self.role, Role::Leader(_));
         let is_missing = |one: &&VoterStatus| {
             matches!(one.state, VoterState::Unreachable | VoterState::Replaced)
         };

@@ -116,8 +116,10 @@ pub struct Status {
 impl Quorum {
     /// Returns the state of this server.
     pub fn status(&self, host: &impl Host) -> Status {
-        let (now, facts) = (host.now(), host.facts());
-        let (marker, is_leader) = (self.marker(&facts), matches!(self.role, Role::Leader(_)));
+        let now = host.now();
+        let facts = host.facts();
+        let marker = self.marker(&facts);
+        let is_leader = matches!(self.role, Role::Leader(_));
         let own = self.vote.zip(marker.as_ref()).and_then(|(vote, marker)| marker.voter(vote.id));
         let state = match self.role {
             _ if self.vote.is_none() => State::New,

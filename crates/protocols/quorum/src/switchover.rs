@@ -65,7 +65,8 @@ impl Quorum {
         target: Option<&HostPort>,
         timeout: Option<Millis>,
     ) -> Result<(), SwitchoverError> {
-        let (now, facts) = (host.now(), host.facts());
+        let now = host.now();
+        let facts = host.facts();
         let (Role::Leader(leader), Some(marker)) = (&self.role, self.marker(&facts)) else {
             return Err(SwitchoverError::NotPrimary);
         };

@@ -60,7 +60,8 @@ impl Group {
     }
 
     fn message(&self, from: usize, to: usize, term: u64, body: RequestBody) -> Request {
-        let ((group, from), (_, to)) = (self.ids(from), self.ids(to));
+        let (group, from) = self.ids(from);
+        let (_, to) = self.ids(to);
         Request { group, from, to, term, body }
     }
 

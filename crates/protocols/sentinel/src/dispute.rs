@@ -58,7 +58,8 @@ impl Sentinel {
         if !can_resolve {
             return;
         }
-        let (epoch, primary) = (group.config_epoch, self.announced_address_of(group.primary));
+        let epoch = group.config_epoch;
+        let primary = self.announced_address_of(group.primary);
         let text = format!(
             "{} reports a primary other than {primary} for epoch {epoch}; starting an election to resolve the conflict",
             self.describe(other)

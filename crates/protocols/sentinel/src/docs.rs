@@ -121,7 +121,8 @@ fn directives(page: &mut String, settings: &[Setting<'_>]) {
             Value::Text(_) | Value::Secret(_) => "text".to_owned(),
             Value::Script(..) => "path".to_owned(),
         };
-        let (name, text) = (setting.name, setting.text());
+        let name = setting.name;
+        let text = setting.text();
         // The quorum is required, so it has no default.
         let default = if text.is_empty() || name == "quorum" {
             String::new()
@@ -146,7 +147,8 @@ mod tests {
 
     #[test]
     fn every_setting_has_a_description() {
-        let (mut global, mut group) = (Settings::new(), GroupSettings::new(1, &Periods::default()));
+        let mut global = Settings::new();
+        let mut group = GroupSettings::new(1, &Periods::default());
         let settings = global.table().into_iter().chain(group.table());
         let mut names: Vec<&str> = settings.map(|setting| setting.name).collect();
         names.sort_unstable();

@@ -114,7 +114,8 @@ impl Sentinel {
 
     /// Returns whether a replica can replace the primary and has newer data.
     fn is_replica_ahead_of_primary(&self, group: &Group, id: InstanceId) -> bool {
-        let (primary, replica) = (self.at(group.primary), self.at(id));
+        let primary = self.at(group.primary);
+        let replica = self.at(id);
         replica.replica().is_some_and(|state| {
             replica.down_since.is_none()
                 && state.priority != 0

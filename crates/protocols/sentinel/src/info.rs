@@ -66,7 +66,8 @@ pub(crate) fn parse(text: &[u8]) -> Report {
     for line in text.split(|&byte| byte == b'\n') {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let Some(at) = line.iter().position(|&byte| byte == b':') else { continue };
-        let (field, value) = (&line[..at], &line[at + 1..]);
+        let field = &line[..at];
+        let value = &line[at + 1..];
         read_field(&mut report, field, value);
     }
     report

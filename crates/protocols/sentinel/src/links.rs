@@ -47,8 +47,8 @@ impl Sentinel {
         if was_up {
             instance.closed_at = now;
         }
-        let (text, group) =
-            (format!("{} #connection closed", self.describe(id)), self.at(id).group.clone());
+        let text = format!("{} #connection closed", self.describe(id));
+        let group = self.at(id).group.clone();
         let kind = if is_command { "-cmd-link-reconnection" } else { "-pubsub-link-reconnection" };
         self.announce(&group, Level::Debug, kind, text);
         if was_up {

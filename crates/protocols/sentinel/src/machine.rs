@@ -269,7 +269,8 @@ impl Sentinel {
 
     /// Announces an event whose message is the description of an instance.
     pub(crate) fn event(&mut self, level: Level, name: &'static str, id: InstanceId) {
-        let (text, group) = (self.describe(id), self.at(id).group.clone());
+        let text = self.describe(id);
+        let group = self.at(id).group.clone();
         self.announce(&group, level, name, text);
     }
 

@@ -69,7 +69,8 @@ impl Sentinel {
         let Some(new) = report.run_id else { return };
         let instance = self.at_mut(id);
         let known = instance.run_id.replace(new);
-        let (primary, group) = (instance.is_primary(), instance.group.clone());
+        let primary = instance.is_primary();
+        let group = instance.group.clone();
         if known.is_none() && report.epoch.is_none() && primary {
             // Without epochs, a former primary with unreplicated writes would appear to be ahead.
             if let Some(group) = self.groups.get_mut(&group) {

@@ -153,7 +153,8 @@ impl Sentinel {
             return;
         }
         group.config_epoch = hello.config_epoch;
-        let (primary, current) = (group.primary, group.current_primary());
+        let primary = group.primary;
+        let current = group.current_primary();
         let old = self.at(primary).address.clone();
         if self.is_same(&old, &hello.primary) {
             self.abandon_failover(hello);
@@ -167,8 +168,8 @@ impl Sentinel {
             return;
         }
         // Clients may be using the replica that this sentinel's own failover promoted.
-        let (from, to) =
-            (self.announced_address_of(current), self.announced_address(&hello.primary));
+        let from = self.announced_address_of(current);
+        let to = self.announced_address(&hello.primary);
         self.event(Level::Warning, "+config-update-from", peer);
         self.announce_switch(&hello.group, &old, &hello.primary);
         self.switch_primary(&hello.group, &hello.primary, now);
@@ -181,7 +182,8 @@ impl Sentinel {
     fn abandon_failover(&mut self, hello: &Hello) {
         let Some(group) = self.groups.get_mut(&hello.group) else { return };
         let Some(failover) = group.failover else { return };
-        let (promoted, primary) = (group.announced_promotion(), group.primary);
+        let promoted = group.announced_promotion();
+        let primary = group.primary;
         group.failover = None;
         group.start_at = None;
         let text = format!(
@@ -191,8 +193,8 @@ impl Sentinel {
         self.log(Level::Warning, text);
         if let Some(promoted) = promoted {
             // The promoted replica was already announced to clients.
-            let (from, to) =
-                (self.announced_address_of(promoted), self.announced_address_of(primary));
+            let from = self.announced_address_of(promoted);
+            let to = self.announced_address_of(primary);
             self.reconfigure_clients(&hello.group, Caller::Observer, &from, &to);
         }
         for id in self.replicas_of(&hello.group) {

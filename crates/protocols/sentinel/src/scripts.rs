@@ -97,7 +97,8 @@ impl Sentinel {
         let script = script.filter(|script| !script.is_empty() && from != to);
         let Some(script) = script.cloned() else { return };
         let caller = if caller == Caller::Leader { "leader" } else { "observer" };
-        let (from_port, to_port) = (from.port.to_string(), to.port.to_string());
+        let from_port = from.port.to_string();
+        let to_port = to.port.to_string();
         let argv = [group, caller, "start", &from.host, &from_port, &to.host, &to_port];
         let argv = argv.iter().map(|word| word.as_bytes().to_vec());
         self.call_script(std::iter::once(script).chain(argv).collect());
@@ -129,7 +130,8 @@ impl Sentinel {
                     if !*is_killed && now.since(*since) > self.periods.script_max_runtime =>
                 {
                     *is_killed = true;
-                    let (id, process) = (*id, *process);
+                    let id = *id;
+                    let process = *process;
                     let text = format!("{} {process}", job.path());
                     self.actions.push_back(Action::KillScript(id));
                     self.emit(Level::Warning, "-script-timeout", text);

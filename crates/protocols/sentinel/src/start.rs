@@ -233,7 +233,8 @@ impl Start {
         let replicas = self.ask_rows(&["SENTINEL", "REPLICAS", name])?;
         let others = self.ask_rows(&["SENTINEL", "SENTINELS", name])?;
         let others: Vec<_> = others.iter().filter_map(address_of).map(Peer::Sentinel).collect();
-        let (mut views, mut missing) = (Vec::new(), 0);
+        let mut views = Vec::new();
+        let mut missing = 0;
         let one_more_is_a_majority = others.len().div_ceil(2).max(1);
         for sentinel in [Peer::OwnSentinel].into_iter().chain(others) {
             // The embedded sentinel has not reached this server yet, so its down state does not count.
@@ -326,7 +327,9 @@ impl Start {
         let responded = || peers.iter().filter_map(|(peer, held)| Some((peer, held.as_ref()?)));
         let mut ahead = responded().filter(|(_, held)| self.is_behind(held));
         if let Some((peer, _)) = ahead.clone().find(|(_, held)| held.priority != 0) {
-            let (peer, epoch, timeout) = (peer.clone(), named.epoch, named.timeout);
+            let peer = peer.clone();
+            let epoch = named.epoch;
+            let timeout = named.timeout;
             return Round::PeerAhead { peer, epoch, timeout, is_marked_down };
         }
         if peers.iter().any(|(_, held)| held.is_none()) {

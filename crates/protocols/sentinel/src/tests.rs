@@ -70,7 +70,8 @@ fn a_dead_primary_is_replaced_within_seconds_under_one_leader() {
         assert_eq!(net.count("+promoted-slave"), 1, "seed {seed}");
     }
     times.sort_unstable();
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let worst = times[times.len() - 1];
 
     assert!(median <= 1_200 && worst <= 2_500, "median {median} ms, worst {worst} ms");
 }
@@ -88,7 +89,8 @@ fn fast_failover_starts_when_the_process_exits() {
         assert_eq!(net.count("+promoted-slave"), 1, "seed {seed}");
     }
     times.sort_unstable();
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let worst = times[times.len() - 1];
     assert!(median <= 250 && worst <= 600, "median {median} ms, worst {worst} ms");
 }
 
@@ -562,7 +564,8 @@ fn manual_failover_selects_by_fresh_info() {
 #[test]
 fn manual_failover_is_rejected_if_its_epoch_cannot_be_saved() {
     let mut net = converged(36, 3, 2);
-    let (now, state) = (net.now, crate::ServerInfo::default());
+    let now = net.now;
+    let state = crate::ServerInfo::default();
     let machine = &mut net.nodes[0].machine;
     // The replicas' INFO is current, so one could be selected immediately.
     for replica in machine.replicas_of("g") {
@@ -654,7 +657,8 @@ fn restarted_sentinel_retains_its_vote_and_state() {
     let mut net = converged(17, 3, 2);
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
-    let (primary, epoch) = (net.primary_seen_by(0), net.nodes[0].machine.current_epoch());
+    let primary = net.primary_seen_by(0);
+    let epoch = net.nodes[0].machine.current_epoch();
     let id = net.nodes[0].machine.my_id();
     net.kill_sentinel(0);
     net.restart_sentinel(0);
@@ -783,7 +787,8 @@ fn from_its_promotion_on_the_new_primary_is_shown() {
     net.kill(1);
     assert!(net.run_until(20_000, |net| net.moved_from(1)));
     let show = [b"SENTINEL".to_vec(), b"master".to_vec(), b"g".to_vec()];
-    let (now, state) = (net.now, crate::ServerInfo::default());
+    let now = net.now;
+    let state = crate::ServerInfo::default();
     for index in 0..3 {
         let primary = net.primary_seen_by(index).to_string();
         let machine = &mut net.nodes[index].machine;

@@ -30,7 +30,8 @@ pub struct SlotChange {
 impl SlotChange {
     /// Returns the arguments of the record.
     pub fn encode(&self) -> [String; 5] {
-        let (gained, released) = (self.gained.to_string(), self.released.to_string());
+        let gained = self.gained.to_string();
+        let released = self.released.to_string();
         ["REPLCONF".to_owned(), GAINED.to_owned(), gained, RELEASED.to_owned(), released]
     }
 

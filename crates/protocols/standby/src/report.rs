@@ -142,8 +142,9 @@ fn parse_shard(line: &str) -> Option<ShardView> {
 
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Identity { group, node, epoch }, history, link) =
-            (self.identity, self.history, &self.link);
+        let Identity { group, node, epoch } = self.identity;
+        let history = self.history;
+        let link = &self.link;
         write!(out, "{}", self.state)?;
         writeln!(out, "node:{node}\ngroup:{group}\nepoch:{epoch}")?;
         writeln!(out, "primary:{}", u8::from(self.is_primary))?;

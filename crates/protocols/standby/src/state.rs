@@ -111,7 +111,8 @@ impl RegionState {
     /// Returns the first field that is missing or invalid.
     pub fn parse(text: &str) -> Result<RegionState, ParseError> {
         let fields = Fields(text);
-        let (generation, peers) = (fields.number("generation")?, fields.addresses("peers")?);
+        let generation = fields.number("generation")?;
+        let peers = fields.addresses("peers")?;
         if peers.len() > PEERS_MAX {
             return Err(ParseError::Field("peers"));
         }
@@ -129,7 +130,8 @@ impl RegionState {
 impl fmt::Display for RegionState {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "generation:{}\nhighest_generation:{}", self.generation, self.highest)?;
-        let (passive, discard) = (u8::from(self.is_passive), u8::from(self.may_discard));
+        let passive = u8::from(self.is_passive);
+        let discard = u8::from(self.may_discard);
         writeln!(out, "passive:{passive}\ndiscard:{discard}")?;
         if let Some(time) = self.promoted_at {
             writeln!(out, "promoted_at:{}", time.0)?;

@@ -95,7 +95,8 @@ fn a_source_replaces_data_only_after_its_own_failover_or_with_consent() {
         ("cluster", |_, source| source.shards = vec![shard(b'1', 0..9)], Err(Refusal::ClusterMode)),
     ];
     for (name, change, expected) in rows {
-        let (mut local, mut source) = (node(b'c', 100), node(b'd', 200));
+        let mut local = node(b'c', 100);
+        let mut source = node(b'd', 200);
         local.state = local.state.demoted(vec![HostPort::new("h", 1)], false);
         change(&mut local, &mut source);
         assert_eq!(decide(&local, &source), *expected, "{name}");
@@ -169,8 +170,10 @@ fn shards_pair_uniquely_in_any_order_of_claims() {
                 .map(|(index, name)| ShardView { slots: slots(index), ..shard(name, []) })
                 .collect()
         };
-        let (mut local, remote): (Vec<ShardView>, Vec<ShardView>) = (layout(), layout());
-        let (mut waiting, mut paired) = (vec![0, 1, 2, 3], Vec::new());
+        let mut local: Vec<ShardView> = layout();
+        let remote: Vec<ShardView> = layout();
+        let mut waiting = vec![0, 1, 2, 3];
+        let mut paired = Vec::new();
         while !waiting.is_empty() {
             let index = waiting.swap_remove(below(&mut random, waiting.len()));
             local[index].is_own = true;
@@ -250,12 +253,14 @@ fn step(pairs: &mut [Pair], random: &mut Random) {
 
 #[test]
 fn the_owner_of_a_slot_always_has_a_complete_copy() {
-    let (mut converged, runs) = (0, 60);
+    let mut converged = 0;
+    let runs = 60;
     for seed in 0..runs {
         let mut random = Random::from_seed(seed);
         let start = |slot| {
             let slots: SlotSet = [slot].into_iter().collect();
-            let (owned, complete) = (slots.clone(), slots.clone());
+            let owned = slots.clone();
+            let complete = slots.clone();
             Pair { source_slots: slots, complete, owned, ..Pair::default() }
         };
         let mut pairs = [0, 1, 2].map(start);

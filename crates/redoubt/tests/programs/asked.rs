@@ -36,7 +36,8 @@ pub fn replies<E: From<resp::DecodeError>>(
     bytes.extend(requests.iter().flat_map(|words| resp::command(words)));
     bytes.extend(resp::command(&["QUIT"]));
     let answer = exchange(&bytes)?;
-    let (mut replies, mut rest) = (Vec::new(), &answer[..]);
+    let mut replies = Vec::new();
+    let mut rest = &answer[..];
     while let Some((_, len)) = resp::decode(rest)? {
         replies.push(rest[..len].escape_ascii().to_string());
         rest = &rest[len..];

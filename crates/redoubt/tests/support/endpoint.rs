@@ -78,7 +78,8 @@ pub fn scan(
 
 /// Runs a compare-and-set of `key` through `client`, with and without a concurrent write by `other`.
 pub fn check_watch(client: &mut Connection, other: &mut Connection, key: &str) {
-    let (watch, set) = (format!("watch {key}"), format!("set {key} 9"));
+    let watch = format!("watch {key}");
+    let set = format!("set {key} 9");
     for (between, expected) in [(None, "OK"), (Some(set.as_str()), "nil"), (None, "OK")] {
         check(client, &[(&watch, "OK")]);
         between.map(|line| run(other, line));

@@ -17,7 +17,8 @@ pub fn say(server: &Server, line: &str) -> String {
 
 /// Returns a field of `LOSSLESS STATUS`.
 pub fn field(server: &Server, name: &str) -> String {
-    let (status, prefix) = (server.status(&["lossless", "status"]), format!("lossless_{name}:"));
+    let status = server.status(&["lossless", "status"]);
+    let prefix = format!("lossless_{name}:");
     status.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap_or_default().to_owned()
 }
 
@@ -86,7 +87,8 @@ pub fn limit_files(server: &Server, bytes: Option<u64>) {
 
 /// Increments a counter on `server` while `change` runs, and returns the last value. Every reply must be the next number.
 pub fn count_during(server: &Server, change: impl FnOnce()) -> i64 {
-    let (is_over, count) = (AtomicBool::new(false), AtomicI64::new(0));
+    let is_over = AtomicBool::new(false);
+    let count = AtomicI64::new(0);
     thread::scope(|scope| {
         scope.spawn(|| {
             let mut client = server.connect();

@@ -24,8 +24,9 @@ pub fn flat(client: &mut Client<TcpStream>, line: &str) -> String {
 /// Writes documents with a group, a number and a vector of 4 bytes.
 pub fn fill(client: &mut Client<TcpStream>, count: usize) {
     for n in 0..count {
-        let (key, group, vector) =
-            (format!("d:{n}"), format!("g{}", n % 7), format!("{:04}", n * 37 % 10_000));
+        let key = format!("d:{n}");
+        let group = format!("g{}", n % 7);
+        let vector = format!("{:04}", n * 37 % 10_000);
         client.send(&request(&["hset", &key, "g", &group, "n", &n.to_string(), "v", &vector]));
     }
     (0..count).for_each(|_| assert_eq!(client.reply(), Value::Integer(3)));
@@ -63,7 +64,8 @@ pub const QUERIES: [&str; 5] = [
 
 /// Returns a cluster with an index, and the replies of a single server with the same documents.
 pub fn indexed_cluster() -> (Vec<Node>, Vec<String>) {
-    let (nodes, single) = (cluster(), Server::start(&["--search-timeout", "0"]));
+    let nodes = cluster();
+    let single = Server::start(&["--search-timeout", "0"]);
     for node in &nodes {
         node.ok("config set cluster-forward yes search-timeout 0");
     }

@@ -38,7 +38,8 @@ pub fn assert_refused(words: &str, servers: &[&Server], part: &str) {
 
 /// Returns an active server with the key `k`, and a passive one.
 pub fn pair() -> (Server, Server) {
-    let (berlin, paris) = (Server::start(OPTIONS), Server::start(OPTIONS));
+    let berlin = Server::start(OPTIONS);
+    let paris = Server::start(OPTIONS);
     assert_eq!(query(&berlin, "set k 1"), "OK");
     run("region replicate", &[&paris, &berlin]).unwrap();
     (berlin, paris)

@@ -50,7 +50,8 @@ impl Certificates {
     }
 
     pub fn connector(&self) -> Connector {
-        let (certificate, key) = (self.path("client.crt"), self.path("client.key"));
+        let certificate = self.path("client.crt");
+        let key = self.path("client.key");
         let pair = Some(Pair { certificate, key, password: Vec::new() });
         let authorities = Some(Authorities { file: Some(self.path("ca.crt")), directory: None });
         Connector::new(&ClientTlsOptions { pair, authorities, ..ClientTlsOptions::default() })

@@ -35,7 +35,8 @@ impl Writer {
     pub fn new(nodes: &[Node]) -> Writer {
         let connections = nodes.iter().map(|node| (node.server.port, node.server.connect()));
         let ports_by_key = vec![nodes[0].server.port; KEYS];
-        let (counts, tags) = (vec![0; KEYS], tags());
+        let counts = vec![0; KEYS];
+        let tags = tags();
         Writer { connections: connections.collect(), ports_by_key, counts, moves: 0, tags }
     }
 

@@ -61,7 +61,8 @@ fn writes_of_another_region_wake_clients_and_reach_indexes() {
     synchronize(&servers);
     expect(&servers[1], "ft.create index schema tag tag", "OK");
     run(&servers[1], "config set notify-keyspace-events Kh");
-    let (mut blocked, mut subscriber) = (servers[1].connect(), servers[1].connect());
+    let mut blocked = servers[1].connect();
+    let mut subscriber = servers[1].connect();
     subscriber.call(&["subscribe", "__keyspace@0__:item"]);
     blocked.send(b"BLPOP jobs 0\r\n");
     servers[1].wait_for_parked(1);

@@ -126,8 +126,8 @@ fn a_backup_continues_when_the_password_changes() {
 
 #[test]
 fn a_restore_into_a_running_server_retains_compaction_rules() {
-    let (source, target) =
-        (Server::start(&["--repl-diskless-sync-delay", "0"]), Server::start(&[]));
+    let source = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let target = Server::start(&[]);
     let mut client = source.connect();
     client.call(&["ts.create", "raw"]);
     client.call(&["ts.create", "sums"]);

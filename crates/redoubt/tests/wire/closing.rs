@@ -166,7 +166,8 @@ fn a_blocking_command_after_a_script_ends_with_the_input() {
 
 #[test]
 fn a_half_closed_client_gets_the_replies_after_migrate() {
-    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let source = Server::start(&[]);
+    let target = Server::start(&[]);
     let migrate = format!("SET k v\r\nMIGRATE 127.0.0.1 {} k 0 20000 REPLACE\r\n", target.port);
     let mut client = source.connect();
     client.send(migrate.repeat(10).as_bytes());

@@ -43,7 +43,9 @@ fn an_embedded_sentinel_requires_the_servers_password_for_changes() {
     ] {
         let (server, port) = embedded(&settings);
         let state = || fs::read(server.dir.path().join(format!("sentinel-{port}.conf"))).unwrap();
-        let (before, mut client, id) = (state(), connect(port), "a".repeat(40));
+        let before = state();
+        let mut client = connect(port);
+        let id = "a".repeat(40);
         // rueidis does not start without this.
         assert_eq!(ask(&mut client, "client tracking on optin"), "OK");
         assert!(ask(&mut client, "client pause 1").starts_with("NOAUTH"));
@@ -82,7 +84,8 @@ fn an_embedded_sentinel_requires_the_servers_password_for_changes() {
 #[test]
 fn an_embedded_sentinel_follows_changes_of_the_servers_users() {
     let (server, port) = embedded("user app on >pw ~* +@all -@dangerous");
-    let (mut admin, change) = (server.connect(), "sentinel set g quorum 3");
+    let mut admin = server.connect();
+    let change = "sentinel set g quorum 3";
     assert_eq!(ask(&mut connect(port), change), "OK");
     admin.set("requirepass", "first");
     assert_eq!(ask(&mut connect(port), change), NOAUTH);
@@ -113,7 +116,8 @@ fn an_unauthenticated_sentinel_client_cannot_hold_much_memory() {
         ("requirepass pw", "COMMAND DOCS\r\n"),
     ] {
         let (_server, port) = embedded(settings);
-        let (mut observer, mut flooder) = (connect(port), stream(port));
+        let mut observer = connect(port);
+        let mut flooder = stream(port);
         assert_eq!(ask(&mut observer, "auth pw"), "OK");
         let mut clients = || ask(&mut observer, "client list").lines().count();
         wait_until(|| clients() == 2, || "the client was not accepted".to_owned());
@@ -135,7 +139,8 @@ fn an_unauthenticated_sentinel_client_cannot_hold_much_memory() {
 fn saved_files_retain_their_mode_and_symbolic_link() {
     for mode in [0o600, 0o640, 0o400] {
         let dir = tempfile::tempdir().unwrap();
-        let (link, file) = (dir.path().join("users.acl"), dir.path().join("target.acl"));
+        let link = dir.path().join("users.acl");
+        let file = dir.path().join("target.acl");
         fs::write(&file, "").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
         symlink(&file, &link).unwrap();
@@ -174,7 +179,8 @@ fn a_selector_whose_pattern_ends_with_a_parenthesis_is_saved_and_loaded() {
 fn tools_mask_passwords_in_their_command_line() {
     // The tools wait for a reply that never comes.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, dir) = (listener.local_addr().unwrap().port(), tempfile::tempdir().unwrap());
+    let port = listener.local_addr().unwrap().port();
+    let dir = tempfile::tempdir().unwrap();
     for line in [
         format!("cli -p {port} -a s3cret ping"),
         format!("cli -u redis://app:s3cret@127.0.0.1:{port} ping"),

@@ -48,7 +48,8 @@ fn replay(client: &mut Client<TcpStream>, mode: &str, lines: &[&str]) -> Vec<Str
     let of = |mark: &str| -> Vec<&str> {
         lines.iter().filter_map(|line| line.strip_prefix(mark)).collect()
     };
-    let (args, script) = (of("@ ")[0], of("| ").join("\n"));
+    let args = of("@ ")[0];
+    let script = of("| ").join("\n");
     let mut replayed: Vec<String> =
         lines[..=of("| ").len()].iter().map(|&line| line.into()).collect();
     client.call(&["script", "debug", mode]);

@@ -30,7 +30,8 @@ fn a_group_is_discovered_from_any_server_and_a_misconfiguration_is_reported() {
 #[test]
 fn documents_that_cannot_be_indexed_are_reported() {
     let server = start(&[]);
-    let (mut client, address) = (server.connect(), format!("127.0.0.1:{}", server.port));
+    let mut client = server.connect();
+    let address = format!("127.0.0.1:{}", server.port);
     ask(&mut client, "ft.create books schema year numeric");
     ask(&mut client, "hset a year unknown");
     // A query applies all earlier writes to the index.

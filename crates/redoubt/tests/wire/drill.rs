@@ -8,7 +8,8 @@ fn a_drill_reports_no_lost_writes_and_the_write_downtime() {
     let mut drill = Command::new(Server::program());
     drill.args(["drill", "--on-up", "--json", "--fault", "handover,kill", "--count", "2"]);
     let output = drill.output().unwrap();
-    let (report, errors) = (output.stdout, output.stderr);
+    let report = output.stdout;
+    let errors = output.stderr;
     let report = String::from_utf8(report).unwrap() + &String::from_utf8(errors).unwrap();
     assert!(output.status.success(), "{report}");
     for part in ["[{\"fault\":\"handover\"", "},{\"fault\":\"kill\"", "\"lost\":0}\n"] {

@@ -166,7 +166,8 @@ fn slow_disk(options: &[&str]) -> Server {
 fn an_unblocked_client_gets_its_reply_only_after_the_fsync() {
     let server = slow_disk(&["--io-threads", "1"]);
     for _ in 0..3 {
-        let (mut writer, mut waiting) = (server.connect(), server.connect());
+        let mut writer = server.connect();
+        let mut waiting = server.connect();
         writer.call(&["ping"]);
         waiting.call(&["ping"]);
         writer.send(&request(&["append", "k", "v"]));

@@ -15,7 +15,8 @@ fn has_secret(directory: &Path) -> bool {
 
 #[test]
 fn a_wrong_or_missing_key_stops_the_start_and_changes_no_file() {
-    let (right, wrong) = (keys("a"), keys("b"));
+    let right = keys("a");
+    let wrong = keys("b");
     let mut directory = populated(Some(&right));
     assert!(!has_secret(directory.path()));
     let before = fs::read(increment(&directory)).unwrap();
@@ -36,7 +37,8 @@ fn a_wrong_or_missing_key_stops_the_start_and_changes_no_file() {
 
 #[test]
 fn existing_files_are_encrypted_at_startup_and_keys_rotate_online() {
-    let (directory, file) = (populated(None), keys("a"));
+    let directory = populated(None);
+    let file = keys("a");
     assert!(has_secret(directory.path()));
     let server = start(directory, Some(&file), &[]).unwrap();
     wait_until(|| !has_secret(server.dir.path()), || "plaintext remains".into());

@@ -14,7 +14,9 @@ fn commands_without_keys_cover_all_shards_through_any_node() {
         let mut keys = fill(&mut client, "price:", 100);
         keys.extend(fill(&mut client, "{c}:", 50));
         assert_eq!(words(&run(&mut client, "keys *")), keys);
-        let (mut found, mut cursor, mut calls) = (BTreeSet::new(), "0".to_owned(), 0);
+        let mut found = BTreeSet::new();
+        let mut cursor = "0".to_owned();
+        let mut calls = 0;
         while calls == 0 || cursor != "0" {
             (cursor, calls) = (scan(&mut client, &cursor, 7, &mut found), calls + 1);
         }

@@ -17,7 +17,8 @@ fn roles(first: &Server, second: &Server) -> (String, String) {
 fn a_switchover_loses_no_write() {
     // The address is in TEST-NET-1, which is not assigned to any host.
     let (first, second) = pair(&["--appendonly", "yes", "--bind-source-addr", "192.0.2.1"]);
-    let (first_port, second_port) = (first.port.to_string(), second.port.to_string());
+    let first_port = first.port.to_string();
+    let second_port = second.port.to_string();
     second.connect().set("repl-diskless-sync-delay", "0");
     let third = Server::start(&["--replicaof", "127.0.0.1", &second_port]);
     let is_linked = || ask(&mut third.connect(), "info replication").contains("link_status:up");
@@ -50,7 +51,8 @@ fn a_switchover_loses_no_write() {
 #[test]
 fn a_forced_failover_disconnects_blocked_clients_before_the_target_replies() {
     let (primary, replica) = pair(&[]);
-    let (mut pops, mut waits) = (primary.connect(), primary.connect());
+    let mut pops = primary.connect();
+    let mut waits = primary.connect();
     pops.send(b"BLPOP list 0\r\n");
     primary.wait_for_info("blocked_clients", 1);
     replica.freeze();
@@ -126,7 +128,8 @@ fn pushed(client: &mut Client<TcpStream>) -> Vec<String> {
 #[test]
 fn clients_that_opt_in_are_notified_of_the_new_primary() {
     let (primary, replica) = pair(&[]);
-    let (mut opted_in, mut other) = (primary.connect(), primary.connect());
+    let mut opted_in = primary.connect();
+    let mut other = primary.connect();
     for client in [&mut opted_in, &mut other] {
         client.call(&["hello", "3"]);
     }
@@ -147,8 +150,9 @@ fn clients_that_opt_in_are_notified_of_the_new_primary() {
 fn the_old_primary_forwards_writes_until_sentinels_announce_the_new_one() {
     let (primary, replica) = pair(&[]);
     let _subscriber = pose_as_sentinel(&primary);
-    let (mut writer, mut idle, mut limited) =
-        (primary.connect(), primary.connect(), primary.connect());
+    let mut writer = primary.connect();
+    let mut idle = primary.connect();
+    let mut limited = primary.connect();
     for server in [&primary, &replica] {
         server.connect().call(&["acl", "setuser", "ann", "on", ">pass", "~*", "+@all"]);
     }

@@ -34,7 +34,8 @@ fn a_primary_replaced_while_paused_acknowledges_nothing_when_it_resumes() {
 #[test]
 fn an_isolated_primary_holds_writes_until_it_has_a_lease_again() {
     let [primary, second, third] = group_with(&["--fence-isolated-primary", "yes"]);
-    let (mut writer, mut other) = (primary.connect(), primary.connect());
+    let mut writer = primary.connect();
+    let mut other = primary.connect();
     assert_eq!(ask(&mut writer, "set k 1"), "OK");
     second.freeze();
     third.freeze();

@@ -59,7 +59,8 @@ fn has_v6_localhost() -> bool {
 #[test]
 fn no_connection_is_refused_while_the_addresses_change() {
     let server = Server::start(&[]);
-    let (port, served) = (server.port, &AtomicU64::new(0));
+    let port = server.port;
+    let served = &AtomicU64::new(0);
     // The sender is dropped at the end, even if the test fails.
     let (running, is_over) = channel::<()>();
     let mut control = server.connect();

@@ -8,7 +8,8 @@ use resp::value::Value;
 
 #[test]
 fn a_server_serves_no_data_until_it_has_a_group() {
-    let (server, other) = (start(&["--lossless", "yes"]), start(&[]));
+    let server = start(&["--lossless", "yes"]);
+    let other = start(&[]);
     assert_refused(&server, "set k v", "MASTERDOWN This server belongs to no lossless group");
     assert_refused(&server, "get k", "MASTERDOWN");
     assert_eq!(say(&server, "ping"), "PONG");
@@ -55,13 +56,15 @@ fn commands_that_would_break_the_guarantee_are_refused() {
 #[test]
 fn nothing_is_visible_until_a_majority_has_it() {
     let servers = group(3);
-    let (mut subscriber, mut worker) = (servers[0].connect(), servers[0].connect());
+    let mut subscriber = servers[0].connect();
+    let mut worker = servers[0].connect();
     servers[0].connect().set("notify-keyspace-events", "El");
     subscriber.call(&["subscribe", "__keyevent@0__:rpush"]);
     worker.send(&request(&["blpop", "jobs", "0"]));
     servers[0].wait_for_info("blocked_clients", 1);
     servers[1..].iter().for_each(Server::freeze);
-    let (mut writer, mut reader) = (servers[0].connect(), servers[0].connect());
+    let mut writer = servers[0].connect();
+    let mut reader = servers[0].connect();
     writer.send(&request(&["rpush", "jobs", "a", "b"]));
     servers[0].wait_for_info("blocked_clients", 0);
     reader.send(&request(&["llen", "jobs"]));
@@ -82,7 +85,8 @@ fn acknowledged_writes_survive_the_loss_of_the_primary_and_of_all_servers() {
     servers[0].freeze();
     assert_eq!(ask(&mut client, "eval return(redis.call('incr','n')) 1 n"), "Integer(1)");
     assert_eq!(ask(&mut client, "json.set doc $ 7"), "OK");
-    let (port, dir) = (primary.port, primary.kill());
+    let port = primary.port;
+    let dir = primary.kill();
     servers[0].signal("CONT");
     assert_eq!(say(&servers[elected(servers.iter())], "incr n"), "Integer(2)");
     servers.push(restart(dir, port, &[]));

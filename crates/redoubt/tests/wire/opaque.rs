@@ -58,7 +58,8 @@ fn opaque_data_survives_a_full_sync_and_a_save_and_is_reported() {
 
 #[test]
 fn opaque_keys_migrate() {
-    let (source, target) = (start_with(&[b"\x07\x01v", UNKNOWN, ARRAY], &[]), Server::start(&[]));
+    let source = start_with(&[b"\x07\x01v", UNKNOWN, ARRAY], &[]);
+    let target = Server::start(&[]);
     let port = target.port.to_string();
     let reply =
         source.connect().call(&["migrate", "127.0.0.1", &port, "", "0", "60000", "keys", "v", "a"]);

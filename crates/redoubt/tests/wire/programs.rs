@@ -24,7 +24,8 @@ fn script_replies_match_redis() {
         let exchange = |bytes: &[u8]| Ok::<_, DecodeError>(server.connect().raw(bytes));
         asked::replies(case, is_library, protocol, exchange).unwrap()
     };
-    let (mut asked, mut wrong) = (0, Vec::new());
+    let mut asked = 0;
+    let mut wrong = Vec::new();
     for directory in
         DIRECTORIES.map(|directory| Path::new(env!("CARGO_MANIFEST_DIR")).join(directory))
     {
@@ -37,11 +38,13 @@ fn script_replies_match_redis() {
             let table = Table::read(&text);
             assert_eq!(table.write(), text, "not as `cargo xtask programs` writes it");
             for case in table.cases.iter().filter(|case| !case.program.contains(VERSION)) {
-                let (resp2, resp3) = (ask(case, is_library, "2"), ask(case, is_library, "3"));
+                let resp2 = ask(case, is_library, "2");
+                let resp3 = ask(case, is_library, "3");
                 let actual: Vec<_> = resp2.into_iter().zip(resp3).map(|(a, b)| [a, b]).collect();
                 asked += 1;
                 if (actual == case.replies) != case.difference.is_none() {
-                    let (program, expected) = (&case.program, &case.replies);
+                    let program = &case.program;
+                    let expected = &case.replies;
                     wrong.push(format!("{program}\n  Redoubt {actual:?}\n  Redis   {expected:?}"));
                 }
             }
@@ -54,7 +57,8 @@ fn script_replies_match_redis() {
 #[test]
 fn a_busy_script_aborts_a_transaction_that_watches_a_key() {
     let server = Server::start(&["--busy-reply-threshold", "10", "--busy-reply-to-all", "no"]);
-    let (mut client, mut runner) = (server.connect(), server.connect());
+    let mut client = server.connect();
+    let mut runner = server.connect();
     for line in ["watch k", "multi", "incr k"] {
         ask(&mut client, line);
     }

@@ -26,7 +26,8 @@ fn all_subscribers_see_one_order() {
             (0..MESSAGES).for_each(|_| assert_eq!(client.reply(), Value::Integer(4)));
         }
     };
-    let (one, other) = (thread::spawn(publish("a")), thread::spawn(publish("b")));
+    let one = thread::spawn(publish("a"));
+    let other = thread::spawn(publish("b"));
     let mut orders = subscribers.iter_mut().map(|subscriber| {
         let next = |_| match subscriber.reply() {
             Value::Array(args) => text(&args[2]),
@@ -96,7 +97,8 @@ fn no_message_comes_after_the_end_of_a_subscription() {
 #[test]
 fn a_message_follows_the_earlier_notifications_of_its_transaction_or_script() {
     let server = Server::start(&["--notify-keyspace-events", "E$"]);
-    let (mut subscriber, mut client) = (server.connect(), server.connect());
+    let mut subscriber = server.connect();
+    let mut client = server.connect();
     subscriber.call(&["psubscribe", "*"]);
     for command in [&["multi"][..], &["set", "k", "v"], &["publish", "after", "m"], &["exec"]] {
         assert!(!client.call(command).is_error());

@@ -7,7 +7,9 @@ use crate::support::server::{Server, ask};
 
 #[test]
 fn users_reach_a_replica_in_a_full_sync_and_in_the_stream_and_survive_a_failover() {
-    let (primary, replica, unaffected) = (start(&[]), start(&[]), Server::start(&[]));
+    let primary = start(&[]);
+    let replica = start(&[]);
+    let unaffected = Server::start(&[]);
     ok(&replica, "acl setuser stale on >pw +@all");
     let mut stale = replica.connect();
     ask(&mut stale, "auth stale pw");

@@ -31,7 +31,8 @@ fn a_request_can_be_split_at_any_byte() {
 fn ten_thousand_requests_in_one_pipeline() {
     let server = Server::start(&[]);
     let mut client = server.connect();
-    let (mut sent, mut expected) = (Vec::new(), String::new());
+    let mut sent = Vec::new();
+    let mut expected = String::new();
     for number in 1..=10_000 {
         sent.extend_from_slice(&request(&["incr", "n"]));
         write!(expected, ":{number}\r\n").unwrap();

@@ -23,7 +23,8 @@ fn run(client: &mut Client<TcpStream>) {
 fn replicas_and_the_file_agree() {
     let options = ["--appendonly", "yes", "--appendfsync", "always", "--io-threads", "2"];
     let options = [&options[..], &["--enable-debug-command", "yes"]].concat();
-    let (primary, replica) = (Server::start(&options), Server::start(&options));
+    let primary = Server::start(&options);
+    let replica = Server::start(&options);
     replica.connect().call(&["replicaof", "127.0.0.1", &primary.port.to_string()]);
     let mut client = primary.connect();
     let library = "#!lua name=a\nredis.register_function('f', function(keys) return redis.call('incr', keys[1]) end)";
@@ -56,7 +57,8 @@ const LIMITER: &str = "\
 #[test]
 fn a_rate_limiter_enforces_its_limit() {
     let server = Server::start(&["--io-threads", "2"]);
-    let (port, args) = (server.port.to_string(), ["1", "ratelimit:user:123", "100", "60"]);
+    let port = server.port.to_string();
+    let args = ["1", "ratelimit:user:123", "100", "60"];
     let mut cli = std::process::Command::new(Server::program());
     let output_text = cli.args(["cli", "-p", &port, "EVAL", LIMITER]).args(args).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output_text.stdout), "1\n");
@@ -83,7 +85,8 @@ fn a_script_selects_its_propagation_targets() {
     let options =
         ["--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes"];
     let options = [&options[..], &["--repl-ping-replica-period", "3600"]].concat();
-    let (primary, replica) = (Server::start(&options), Server::start(&options));
+    let primary = Server::start(&options);
+    let replica = Server::start(&options);
     replica.connect().call(&["replicaof", "127.0.0.1", &primary.port.to_string()]);
     let mut client = primary.connect();
     let script = "redis.call('set', 'all', 1)

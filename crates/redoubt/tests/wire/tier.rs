@@ -9,8 +9,10 @@ fn commands_return_the_same_replies_for_cold_values() {
     let servers = [start(ALL_COLD), start("")];
     let mut clients = servers.each_ref().map(Server::connect);
     let many = |item: &dyn Fn(usize) -> String| (0..600).map(item).collect::<Vec<_>>().join(" ");
-    let (long, members) = ("x".repeat(9000), many(&|at| format!("member-number-{at}")));
-    let (pairs, numbers) = (many(&|at| format!("{at} v{at}")), many(&|at| at.to_string()));
+    let long = "x".repeat(9000);
+    let members = many(&|at| format!("member-number-{at}"));
+    let pairs = many(&|at| format!("{at} v{at}"));
+    let numbers = many(&|at| at.to_string());
     let document =
         format!("[{}]", many(&|at| format!("\"element-number-{at}\"")).replace(' ', ","));
     let create = format!(

@@ -113,7 +113,8 @@ fn certificates_are_rotated_without_disconnecting_clients() {
     assert_eq!(refused, Value::Error(text.into()));
     assert_eq!(serial(), old);
     // Setting both together switches to the other certificate.
-    let (certificate, key) = (certificates.text("client.crt"), certificates.text("client.key"));
+    let certificate = certificates.text("client.crt");
+    let key = certificates.text("client.key");
     let args = ["config", "set", "tls-cert-file", &certificate, "tls-key-file", &key];
     assert_eq!(control.call(&args), Value::Simple("OK".into()));
     assert_ne!(serial(), old);

@@ -186,7 +186,8 @@ fn a_region_that_receives_the_deletion_of_an_expired_key_reports_an_expiry() {
 fn evictions_do_not_cause_more_evictions() {
     let servers = regions(2);
     // Only the first region evicts, so only its records and buffers matter.
-    let (mut client, value) = (servers[0].connect(), "v".repeat(10_000));
+    let mut client = servers[0].connect();
+    let value = "v".repeat(10_000);
     for key in 0..600 {
         client.call(&["set", &key.to_string(), &value]);
     }

@@ -111,7 +111,8 @@ fn missed_writes_are_stored_before_the_recovery_point_advances() {
     const KEYS: usize = 2_000;
     let server = Server::start(&["--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"]);
     let store = tempfile::tempdir().unwrap();
-    let (address, port) = (format!("127.0.0.1:{}", server.port), ports::free(1).unwrap());
+    let address = format!("127.0.0.1:{}", server.port);
+    let port = ports::free(1).unwrap();
     let args = ["run", &address, "--listen", &port.to_string()];
     let backup_process =
         Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
@@ -151,7 +152,8 @@ fn a_restore_into_a_running_group_reaches_its_replicas() {
     let store = tempfile::tempdir().unwrap();
     backup(&["run", &format!("127.0.0.1:{}", source.port), "--once"], store.path());
 
-    let (primary, replica) = (Server::start(&options), Server::start(&options));
+    let primary = Server::start(&options);
+    let replica = Server::start(&options);
     let port = primary.port.to_string();
     replica.connect().call(&["replicaof", "127.0.0.1", &port]);
     replica.wait_for_info("master_sync_in_progress", 0);
@@ -227,7 +229,8 @@ fn one_backup_covers_a_cluster_and_tracks_slot_migrations() {
         nodes[to].wait("cluster nodes", has_come);
     };
     let store = tempfile::tempdir().unwrap();
-    let (port, replica) = (ports::free(1).unwrap(), format!("127.0.0.1:{}", nodes[3].server.port));
+    let port = ports::free(1).unwrap();
+    let replica = format!("127.0.0.1:{}", nodes[3].server.port);
     let args = ["run", &replica, "--listen", &port.to_string()];
     let run = || Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let wait_for_all = || {

@@ -62,7 +62,8 @@ fn commands_are_not_limited_by_maxmemory() {
 #[test]
 fn an_executed_write_never_gets_an_error_for_its_reply() {
     let server = Server::start(&["--maxmemory-request", "2mb"]);
-    let (mut client, element) = (server.connect(), "x".repeat(MEGABYTE));
+    let mut client = server.connect();
+    let element = "x".repeat(MEGABYTE);
     client.call(&["rpush", "k", &element, &element, &element, "last"]);
     assert!(ask(&mut client, "lrange k 0 -1").contains("more than 2 MB"));
     assert_eq!(client.call(&["lpop", "k", "3"]).as_array().map(<[_]>::len), Some(3));

@@ -34,7 +34,8 @@ fn a_reset_replica_discards_its_data() {
 fn redirections_follow_the_settings_at_once() {
     let nodes = cluster();
     // Slot 12182 belongs to the third node.
-    let (mut client, port) = (nodes[0].server.connect(), nodes[2].server.port);
+    let mut client = nodes[0].server.connect();
+    let port = nodes[2].server.port;
     for (kind, host) in [("unknown-endpoint", ""), ("ip", "127.0.0.1")].repeat(10) {
         assert_eq!(
             ask(&mut client, &format!("config set cluster-preferred-endpoint-type {kind}")),

@@ -49,7 +49,8 @@ fn nodes_that_announce_host_names_form_a_cluster_and_replicate() {
 fn announced_values_that_the_bus_or_the_file_cannot_hold_are_refused() {
     let node = start(&[]);
     let mut client = node.server.connect();
-    let (longest, too_long) = ("a".repeat(45), "a".repeat(46));
+    let longest = "a".repeat(45);
+    let too_long = "a".repeat(46);
     for (name, value, is_valid) in [
         ("ip", "redis_1.internal", true),
         ("ip", "fe80::1%eth0", true),
@@ -71,7 +72,9 @@ fn clients_of_both_connection_types_can_reshard_whatever_the_bus_uses() {
     let authority = Authority::new("test").unwrap();
     let issued = authority.issue("node", &["localhost", "127.0.0.1"], Lifetime::Unlimited).unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();
-    let (ca, certificate, key) = (path("ca.crt"), path("node.crt"), path("node.key"));
+    let ca = path("ca.crt");
+    let certificate = path("node.crt");
+    let key = path("node.key");
     fs::write(&ca, authority.certificate()).unwrap();
     fs::write(&certificate, &issued.certificate).unwrap();
     fs::write(&key, &issued.key).unwrap();
@@ -145,7 +148,8 @@ fn a_source_retains_its_keys_for_fix_when_the_target_takes_the_slot_early() {
 /// The server is paused for longer than it delays clients during a long load, as can happen on a busy host.
 #[test]
 fn the_first_command_is_served_when_there_is_little_or_nothing_to_load() {
-    let (dir, bus) = (tempfile::tempdir().unwrap(), ports::free(1).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let bus = ports::free(1).unwrap();
     let node = format!("--appendonly yes --cluster-enabled yes --cluster-port {bus}");
     // The later starts find the files of the earlier ones.
     for options in [&*node, &node, "--appendonly yes", "--appendonly no"] {
@@ -240,7 +244,8 @@ fn a_stale_key_does_not_reappear_when_its_slot_returns() {
             "unpause" => source.ok("client unpause"),
             "restart" => {
                 drop(nodes.pop());
-                let (port, bus) = (source.server.port.to_string(), source.bus);
+                let port = source.server.port.to_string();
+                let bus = source.bus;
                 source =
                     start_with(source.server.kill(), &["--port", &port, "--cluster-port", &bus])
                         .expect("a node");

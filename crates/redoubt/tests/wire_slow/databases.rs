@@ -77,7 +77,9 @@ fn clients_can_select_a_database() {
 fn a_slot_migrates_with_all_databases_while_keys_move_between_them() {
     const KEYS: usize = 400;
     let nodes = cluster_with(FOUR);
-    let (source, target, ends) = (&nodes[1], &nodes[0], AtomicBool::new(false));
+    let source = &nodes[1];
+    let target = &nodes[0];
+    let ends = AtomicBool::new(false);
     let mut clients = [source, target].map(|node| [0, 1, 2, 3].map(|db| node.in_db(db)));
     let mut call = |db: usize, line: &str| {
         let mut replies = [0, 1, 1].into_iter().map(|node| ask(&mut clients[node][db], line));
@@ -85,7 +87,8 @@ fn a_slot_migrates_with_all_databases_while_keys_move_between_them() {
     };
     let mut round = |round: usize| {
         for key in 0..KEYS {
-            let (here, next) = ((key + round) % 4, (key + round + 1) % 4);
+            let here = (key + round) % 4;
+            let next = (key + round + 1) % 4;
             let counted = format!("Integer({})", round + 1);
             assert_eq!(call(here, &format!("incr {{c}}{key}")), counted, "{key} in {here}");
             assert_eq!(call(here, &format!("move {{c}}{key} {next}")), "Integer(1)");
@@ -116,7 +119,8 @@ fn a_slot_migrates_with_all_databases_while_keys_move_between_them() {
 #[test]
 fn a_key_by_key_migration_covers_all_databases() {
     let nodes = cluster_with(FOUR);
-    let (source, target) = (&nodes[1], &nodes[0]);
+    let source = &nodes[1];
+    let target = &nodes[0];
     let values = source.fill();
     target.ok(&format!("cluster setslot {SLOT} importing {}", source.ask("cluster myid")));
     source.ok(&format!("cluster setslot {SLOT} migrating {}", target.ask("cluster myid")));
@@ -134,7 +138,8 @@ fn a_key_by_key_migration_covers_all_databases() {
 
 #[test]
 fn a_backup_restores_every_database() {
-    let (nodes, store) = (cluster_with(FOUR), tempfile::tempdir().unwrap());
+    let nodes = cluster_with(FOUR);
+    let store = tempfile::tempdir().unwrap();
     let values = nodes[1].fill();
     backup(&["run", &nodes[0].address(), "--once"], store.path());
     let others = cluster_with(FOUR);
@@ -146,7 +151,8 @@ fn a_backup_restores_every_database() {
 #[test]
 fn single_and_multi_database_nodes_cannot_join_one_cluster() {
     let start = |options| start_with(tempfile::tempdir().unwrap(), options).expect("a node");
-    let (one, several) = (start(&["--logfile", "log"]), start(FOUR));
+    let one = start(&["--logfile", "log"]);
+    let several = start(FOUR);
     // An empty node would adapt.
     one.ok("cluster addslots 0");
     several.meet(&one);

@@ -22,7 +22,8 @@ fn address(server: &Server) -> String {
 /// Runs commands that are separated by semicolons and must succeed. Returns the last reply.
 #[track_caller]
 fn run(server: &Server, lines: &str) -> String {
-    let (mut client, mut last) = (server.connect(), String::new());
+    let mut client = server.connect();
+    let mut last = String::new();
     for line in lines.split("; ") {
         let reply = client.call(&line.split(' ').collect::<Vec<_>>());
         last = active_active::shown(&reply);
@@ -98,7 +99,8 @@ fn a_tls_mismatch_is_not_reported_as_a_dead_process() {
     let port = ports::free(1).unwrap().to_string();
     let files = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];
     let server = Server::start(&[&files[..], &["--tls-port", &port]].concat());
-    let (tls, plaintext) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{}", server.port));
+    let tls = format!("127.0.0.1:{port}");
+    let plaintext = format!("127.0.0.1:{}", server.port);
     for (arguments, expected) in [
         (&[&*tls][..], "tls-required"),
         (&[&tls, "--password", "secret"], "tls-required"),

@@ -26,7 +26,8 @@ fn check(directory: &TempDir, line: &str) -> (bool, String) {
 fn a_torn_tail_is_truncated_and_corruption_requires_a_repair() {
     let file = keys("a");
     let directory = populated(Some(&file));
-    let (path, stored) = (increment(&directory), fs::read(increment(&directory)).unwrap());
+    let path = increment(&directory);
+    let stored = fs::read(increment(&directory)).unwrap();
     fs::write(&path, &stored[..stored.len() - 30]).unwrap();
     let (directory, output) =
         start(directory, Some(&file), &["--aof-load-truncated", "no"]).err().unwrap();
@@ -60,7 +61,8 @@ fn a_damaged_header_stops_the_start_and_changes_no_file() {
     let file = keys("a");
     for damage in [&b"S"[..], b"overwritten\0"] {
         let directory = populated(Some(&file));
-        let (path, mut stored) = (increment(&directory), fs::read(increment(&directory)).unwrap());
+        let path = increment(&directory);
+        let mut stored = fs::read(increment(&directory)).unwrap();
         stored[..damage.len()].copy_from_slice(damage);
         fs::write(&path, &stored).unwrap();
         let _directory = start(directory, Some(&file), &[]).err().unwrap();
@@ -70,7 +72,8 @@ fn a_damaged_header_stops_the_start_and_changes_no_file() {
 
 #[test]
 fn the_checks_write_decrypted_copies() {
-    let (file, target) = (keys("a"), tempfile::tempdir().unwrap());
+    let file = keys("a");
+    let target = tempfile::tempdir().unwrap();
     let directory = populated(Some(&file));
     for (tool, from, to) in [
         ("check-rdb", "dump.rdb", "dump.rdb"),
@@ -78,7 +81,8 @@ fn the_checks_write_decrypted_copies() {
     ] {
         let (is_valid, output) = check(&directory, &format!("{tool} {from}"));
         assert!(!is_valid && output.contains("--key-file"), "{output}");
-        let (keys, to) = (file.path().display(), target.path().join(to));
+        let keys = file.path().display();
+        let to = target.path().join(to);
         let line = format!("{tool} --key-file {keys} --decrypt-to {} {from}", to.display());
         assert!(check(&directory, &line).0);
         assert!(!check(&directory, &line).0, "an existing copy is not replaced");
@@ -103,7 +107,8 @@ fn a_full_sync_through_a_temporary_file_reaches_a_replica_without_the_key() {
 fn a_replica_resumes_after_restarts_that_rewrite_its_files() {
     let primary =
         Server::start(&["--repl-ping-replica-period", "3600", "--repl-diskless-sync-delay", "0"]);
-    let (file, port) = (keys("a"), primary.port.to_string());
+    let file = keys("a");
+    let port = primary.port.to_string();
     let follows = ["--replicaof", "127.0.0.1", &port];
     let mut replica = start(TempDir::new().unwrap(), None, &follows).unwrap();
     let mut client = primary.connect();

@@ -51,7 +51,8 @@ fn the_password_can_change_without_masterauth() {
 #[test]
 fn scripts_and_functions_are_available_on_all_shards() {
     let (_nodes, ports) = cluster(&[]);
-    let (mut client, mut other) = (connect(ports[3]), connect(ports[1]));
+    let mut client = connect(ports[3]);
+    let mut other = connect(ports[1]);
     let library =
         "#!lua name=l\nredis.register_function('f', function(keys) return keys[1] or 7 end)";
     assert_eq!(shown(&client.call(&["function", "load", library])), "l");
@@ -105,7 +106,8 @@ fn transactions_and_scripts_never_see_a_single_shard() {
 
 #[test]
 fn reads_across_slots_equal_those_of_one_server() {
-    let ((_nodes, ports), single) = (cluster(&[]), Server::start(&[]));
+    let (_nodes, ports) = cluster(&[]);
+    let single = Server::start(&[]);
     for protocol in ["2", "3"] {
         let mut clients = [connect(ports[0]), single.connect()];
         for line in [
@@ -157,14 +159,15 @@ fn workers_on_several_queues_receive_every_element_once() {
     let pop = format!("brpop {} 0", TAGS.join(" "));
     let mut received: Vec<String> = std::thread::scope(|scope| {
         let work = |port: &u16| {
-            let (mut client, pop) = (connect(*port), &pop);
+            let mut client = connect(*port);
+            let pop = &pop;
             scope.spawn(move || {
                 let next = || Some(run(&mut client, pop).split_once(' ')?.1.to_owned());
                 std::iter::from_fn(next).take_while(|job| job != "stop").collect::<Vec<_>>()
             })
         };
-        let (workers, mut producer): (Vec<_>, _) =
-            (ports.iter().map(work).collect(), connect(ports[0]));
+        let workers: Vec<_> = ports.iter().map(work).collect();
+        let mut producer = connect(ports[0]);
         for job in 0..JOBS {
             run(&mut producer, &format!("lpush {} {job}", TAGS[job % 3]));
         }
@@ -185,13 +188,15 @@ fn workers_on_several_queues_receive_every_element_once() {
 #[test]
 fn a_pipeline_travels_in_batches_and_keeps_its_order() {
     let (nodes, ports) = cluster(&[]);
-    let (mut client, large) = (connect(ports[0]), "x".repeat(300_000));
+    let mut client = connect(ports[0]);
+    let large = "x".repeat(300_000);
     let before = nodes[2].server.info("total_reads_processed");
     fill(&mut client, "{foo}", 1_000);
     assert!(nodes[2].server.info("total_reads_processed") - before <= 250);
     let mut steps = Vec::new();
     for number in 0..600 {
-        let (tag, count) = (TAGS[number % 3], number / 3 + 1);
+        let tag = TAGS[number % 3];
+        let count = number / 3 + 1;
         steps.push((format!("incr {tag}n"), count.to_string()));
         match number % 100 {
             10..=12 => steps.extend([
@@ -260,7 +265,8 @@ fn a_replica_retains_the_state_of_its_clients_on_the_primary() {
         fill(&mut client, "key", 1_000);
         check(&mut client, &[("dbsize", "1002")]);
     }
-    let (mut client, mut subscriber) = (connect(port), primary.connect());
+    let mut client = connect(port);
+    let mut subscriber = primary.connect();
     assert!(run(&mut client, "info replication").contains("role:master"));
     run(&mut subscriber, "subscribe news");
     check(&mut client, &[("publish news x", "1")]);

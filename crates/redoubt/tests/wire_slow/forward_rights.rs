@@ -149,7 +149,8 @@ fn a_restriction_cannot_add_rights_or_be_removed() {
 
 /// Runs transactions that change the state of their connection on `front`, while another client uses the same node.
 fn check_isolation(front: &Server, back: &Server, refusal: &str) {
-    let (mut other, mut count) = (front.connect(), 0);
+    let mut other = front.connect();
+    let mut count = 0;
     let mut check_other = || {
         count += 1;
         check(&mut other, &[("incr {foo}other", &format!("Integer({count})"))]);
@@ -271,14 +272,16 @@ fn a_replica_with_a_minimal_masteruser_forwards_for_users_of_the_primary() {
 
 #[test]
 fn a_switchover_disconnects_a_client_that_the_new_primary_does_not_authorize() {
-    let (old, masteruser) = (primary(&[]), ["--masteruser", "node", "--masterauth", "secret"]);
+    let old = primary(&[]);
+    let masteruser = ["--masteruser", "node", "--masterauth", "secret"];
     let definition = format!("acl setuser node on >secret {}", documented_rules("Replication"));
     let mut sentinel = old.connect();
     check(&mut sentinel, &[(&definition, "OK"), (APP, "OK")]);
     check(&mut sentinel, &[("config set masteruser node masterauth secret", "OK")]);
     let new = replica_of(&old, &masteruser);
     check(&mut new.connect(), &[(&definition, "OK")]);
-    let (mut hello, mut app) = (old.connect(), login(&old, "app"));
+    let mut hello = old.connect();
+    let mut app = login(&old, "app");
     hello.call(&["subscribe", "__sentinel__:hello"]);
     wait_until(|| ask(&mut sentinel, "failover") == "OK", || "FAILOVER is rejected".to_owned());
     // The client has the permission, so it must not receive the NOPERM that masteruser receives.
@@ -289,7 +292,8 @@ fn a_switchover_disconnects_a_client_that_the_new_primary_does_not_authorize() {
 #[test]
 fn redirections_are_followed_only_within_the_cluster() {
     let nodes = cluster_with(FORWARDING);
-    let (source, target) = (&nodes[2], &nodes[1]);
+    let source = &nodes[2];
+    let target = &nodes[1];
     let outsider = TcpListener::bind("127.0.0.1:0").unwrap();
     outsider.set_nonblocking(true).unwrap();
     let mut client = nodes[0].server.connect();
@@ -351,7 +355,8 @@ fn a_forwarding_replica_sends_the_pending_reply_before_it_disconnects_a_client()
     let primary = primary(&[]);
     let options = ["--replica-forward", "yes", "--replica-forward-disconnect", "yes"];
     let replica = replica_of(&primary, &options);
-    let (mut client, mut admin) = (replica.connect(), primary.connect());
+    let mut client = replica.connect();
+    let mut admin = primary.connect();
     let kill = format!("client kill id {}", client.id());
     check(&mut admin, &[("client pause 600000 write", "OK")]);
     client.send(b"incr k\r\n");

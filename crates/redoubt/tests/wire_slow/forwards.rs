@@ -13,7 +13,8 @@ fn replies_are_in_order_and_a_blocked_client_does_not_delay_others() {
     let mut client = nodes[0].server.connect();
     let lines: Vec<Vec<u8>> = (0..300)
         .flat_map(|number| {
-            let (number, key) = (number.to_string(), KEYS[number % 3]);
+            let key = KEYS[number % 3];
+            let number = number.to_string();
             [request(&["set", key, &number]), request(&["get", key])]
         })
         .collect();

@@ -8,7 +8,8 @@ use std::net::TcpStream;
 #[test]
 fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offset() {
     let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
-    let (port, sentinel) = (old.port.to_string(), ports::free(1).unwrap());
+    let port = old.port.to_string();
+    let sentinel = ports::free(1).unwrap();
     let watches = ["--sentinel-port", &sentinel.to_string(), "--replicaof", "127.0.0.1", &port];
     let replica = Server::start(&watches);
     let mut client = old.connect();

@@ -16,8 +16,10 @@ fn bulk(text: &str) -> Vec<u8> {
 /// All requests are sent before the first reply is read, so values change while their replies are pending.
 #[test]
 fn pipelined_replies_have_the_value_of_their_time() {
-    let (server, mut random) = (Server::start(&[]), Random::from_seed(42));
-    let (mut client, mut value) = (server.connect(), String::new());
+    let server = Server::start(&[]);
+    let mut random = Random::from_seed(42);
+    let mut client = server.connect();
+    let mut value = String::new();
     assert_eq!(client.call(&["set", "k", ""]), Value::Simple("OK".into()));
     for round in 0..40 {
         let mut replies = Vec::new();
@@ -30,7 +32,8 @@ fn pipelined_replies_have_the_value_of_their_time() {
                 1 => client.send(&request(&["set", "k", &new, "ex", "1000"])),
                 2 => client.send(&request(&["mset", "other", "1", "k", &new])),
                 choice => {
-                    let (change, tail) = (request(&["append", "k", &new[..10]]), &new[..10]);
+                    let change = request(&["append", "k", &new[..10]]);
+                    let tail = &new[..10];
                     client.send(
                         &[request(&["get", "k"]).repeat(usize::try_from(choice).unwrap()), change]
                             .concat(),
@@ -54,7 +57,8 @@ fn pipelined_replies_have_the_value_of_their_time() {
 
 #[test]
 fn a_large_value_is_complete_wherever_its_reply_goes() {
-    let (server, value) = (Server::start(&[]), text(&mut Random::from_seed(1), 200_000));
+    let server = Server::start(&[]);
+    let value = text(&mut Random::from_seed(1), 200_000);
     let mut client = server.connect();
     client.call(&["set", "k", &value]);
     let length = client.call(&["eval", "return #redis.call('get', KEYS[1])", "1", "k"]);
@@ -70,7 +74,8 @@ fn a_large_value_is_complete_wherever_its_reply_goes() {
 
 #[test]
 fn pending_replies_share_the_memory_of_their_value() {
-    let (server, value) = (Server::start(&[]), "v".repeat(4_000_000));
+    let server = Server::start(&[]);
+    let value = "v".repeat(4_000_000);
     let mut client = server.connect();
     client.call(&["set", "k", &value]);
     let before = server.info("used_memory");

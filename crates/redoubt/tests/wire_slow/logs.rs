@@ -25,7 +25,8 @@ fn start(
     output: [Stdio; 2],
     options: &[&str],
 ) -> (Process, Client<TcpStream>) {
-    let (port, [stdout, stderr]) = (ports::free(1).unwrap(), output);
+    let port = ports::free(1).unwrap();
+    let [stdout, stderr] = output;
     let mut command = Command::new(Server::program());
     command.args([
         "server",
@@ -54,7 +55,8 @@ fn both_output_streams_are_json_through_a_failover_a_panic_and_a_fatal_error() {
     let output =
         || [(); 2].map(|()| File::options().append(true).create(true).open(&path).unwrap().into());
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
-    let (port, sentinel) = (primary.port.to_string(), ports::free(1).unwrap().to_string());
+    let port = primary.port.to_string();
+    let sentinel = ports::free(1).unwrap().to_string();
     let options = [
         "--enable-debug-command",
         "yes",
@@ -138,7 +140,8 @@ fn a_stopped_log_reader_blocks_no_client_and_dropped_lines_are_counted() {
     let dropped = info.lines().find_map(|line| line.strip_prefix("slowlog_lines_dropped:"));
     let dropped: u64 = dropped.unwrap().parse().unwrap();
     // The first CONFIG SET is logged, too. IDs continue over dropped entries, so the last line shows the total.
-    let (mut written, mut reported) = (0, 0);
+    let mut written = 0;
+    let mut reported = 0;
     while written + dropped < COMMANDS + 1 || reported < dropped {
         let line: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
         written += u64::from(line["message"] == "Slow command");

@@ -32,7 +32,8 @@ fn replicas_serve_reads_only_on_request() {
 #[test]
 fn a_replica_announces_only_committed_writes() {
     let servers = group(5);
-    let (mut subscriber, mut reader) = (servers[1].connect(), servers[1].connect());
+    let mut subscriber = servers[1].connect();
+    let mut reader = servers[1].connect();
     reader.set("notify-keyspace-events", "E$");
     reader.call(&["readonly"]);
     subscriber.call(&["subscribe", "__keyevent@0__:set"]);
@@ -130,8 +131,11 @@ fn a_voter_that_has_lost_its_data_does_not_vote_until_it_is_added() {
     let mut servers = group(3);
     servers[2].freeze();
     assert_eq!(say(&servers[0], "set k v"), "OK");
-    let (lost, primary) = (servers.remove(1), servers.remove(0));
-    let (stopped, (port, dir)) = ((primary.port, primary.kill()), (lost.port, lost.kill()));
+    let lost = servers.remove(1);
+    let primary = servers.remove(0);
+    let stopped = (primary.port, primary.kill());
+    let port = lost.port;
+    let dir = lost.kill();
     fs::remove_dir_all(dir.path().join("appendonlydir")).unwrap();
     let empty = restart(dir, port, &[]);
     servers[0].signal("CONT");
@@ -183,8 +187,11 @@ fn a_recovery_says_what_may_be_lost_and_starts_a_new_group() {
     let mut servers = group(3);
     servers[1].freeze();
     assert_eq!(say(&servers[0], "set k v"), "OK");
-    let (survivor, other) = (servers.remove(2), servers.remove(1));
-    let (lost, (port, dir)) = (address(&servers[0]), (other.port, other.kill()));
+    let survivor = servers.remove(2);
+    let other = servers.remove(1);
+    let lost = address(&servers[0]);
+    let port = other.port;
+    let dir = other.kill();
     drop(servers);
     wait_for(&survivor, "primary", "");
     wait_until(
@@ -210,9 +217,11 @@ fn a_recovery_says_what_may_be_lost_and_starts_a_new_group() {
 
 #[test]
 fn a_former_voter_does_not_replicate_from_its_configured_primary() {
-    let (mut servers, empty) = (group(3), start(&[]));
+    let mut servers = group(3);
+    let empty = start(&[]);
     assert_eq!(say(&servers[0], "set k v"), "OK");
-    let (port, dir) = (servers[0].port, servers.remove(0).kill());
+    let port = servers[0].port;
+    let dir = servers.remove(0).kill();
     drop(servers);
     let options = ["--replicaof", "127.0.0.1", &empty.port.to_string()];
     let survivor = restart(dir, port, &options);
@@ -227,7 +236,8 @@ fn a_former_voter_does_not_replicate_from_its_configured_primary() {
 
 #[test]
 fn a_voter_refuses_a_restored_snapshot() {
-    let (mut servers, other) = (group(3), start(&[]));
+    let mut servers = group(3);
+    let other = start(&[]);
     assert_eq!(say(&other, "save"), "OK");
     let dir = servers.remove(2).kill();
     fs::copy(other.dir.path().join("dump.rdb"), dir.path().join("dump.rdb")).unwrap();

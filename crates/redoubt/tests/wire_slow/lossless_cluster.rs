@@ -33,14 +33,17 @@ fn primary(shard: &[Node]) -> &Node {
 
 /// Removes the last voter from `shard`, once it has all writes of the first.
 fn take_survivor(shard: &mut Vec<Node>) -> Node {
-    let (survivor, end) = (shard.remove(2), shard[0].server.info("master_repl_offset"));
+    let survivor = shard.remove(2);
+    let end = shard[0].server.info("master_repl_offset");
     survivor.server.wait_for_info_that("master_repl_offset", |offset| offset >= end);
     survivor
 }
 
 /// Kills `node`, and returns a function that starts it again with the same ports and the given options.
 fn stop(node: Node) -> impl FnOnce(&[&str]) -> Node {
-    let (port, bus, dir) = (node.server.port.to_string(), node.bus, node.server.kill());
+    let port = node.server.port.to_string();
+    let bus = node.bus;
+    let dir = node.server.kill();
     move |options| {
         let ports = ["--port", &port, "--cluster-port", &bus];
         start_with(dir, &[&ports[..], options].concat()).expect("a node")
@@ -238,7 +241,9 @@ fn a_recovered_shard_gives_up_a_slot_whose_migration_it_has_missed() {
     first[0].wait("set hello old", |reply| reply == "OK");
     first[2].wait("info keyspace", |text| text.contains("keys=1"));
     let node = first.remove(2);
-    let (port, bus, dir) = (node.server.port.to_string(), node.bus, node.server.kill());
+    let port = node.server.port.to_string();
+    let bus = node.bus;
+    let dir = node.server.kill();
     migrate(&first[0], &second[0]);
     second[0].wait("set hello new", |reply| reply == "OK");
     drop(first);

@@ -59,7 +59,8 @@ fn changes_of_a_role_apply_to_open_connections() {
             fields[12..],
             [Value::Bulk("roles".into()), Value::Array(vec![Value::Bulk("r".into())])]
         );
-        let (mut app, mut subscriber) = (login(&server, "app"), login(&server, "app"));
+        let mut app = login(&server, "app");
+        let mut subscriber = login(&server, "app");
         subscriber.call(&["subscribe", "news"]);
         check(&mut app, &[("get app:1", "Null"), ("set app:1 x", "NOPERM")]);
         check(&mut admin, &[("acl setrole r resetchannels -get +set", "OK")]);
@@ -191,8 +192,8 @@ fn a_replica_requests_and_applies_a_compressed_sync() {
         let mut client = replica.connect();
         let port = listener.local_addr().unwrap().port();
         check(&mut client, &[(&format!("replicaof 127.0.0.1 {port}"), "OK")]);
-        let (mut link, mut requests) =
-            (BufReader::new(listener.accept().unwrap().0), String::new());
+        let mut link = BufReader::new(listener.accept().unwrap().0);
+        let mut requests = String::new();
         link.get_ref().set_read_timeout(Some(base::poll::TIMEOUT)).unwrap();
         while !requests.contains("PSYNC") {
             link.get_mut().write_all(if requests.is_empty() { b"" } else { b"+OK\r\n" }).unwrap();

@@ -167,7 +167,8 @@ fn templates(args: &[Arg]) -> Vec<Template> {
     };
     let mut all = vec![Template::new(required(args))];
     for (at, arg) in args.iter().enumerate() {
-        let (before, after) = (required(&args[..at]), required(&args[at + 1..]));
+        let before = required(&args[..at]);
+        let after = required(&args[at + 1..]);
         let others = forms(arg).into_iter().skip(usize::from(!arg.optional));
         all.extend(others.map(|form| form.between(&before, &after)));
     }
@@ -202,7 +203,8 @@ fn exchange(server: &Server, command: &Command, words: &[&str]) -> Vec<u8> {
         bytes = [b"MULTI\r\n", &*bytes, b"EXEC\r\n"].concat();
     }
     bytes.extend(b"QUIT\r\n");
-    let (mut stream, mut reply) = (server.connect().stream, Vec::new());
+    let mut stream = server.connect().stream;
+    let mut reply = Vec::new();
     let result = stream.write_all(&bytes).and_then(|()| match words[0] {
         // A replica's connection stays open.
         "sync" | "psync" => stream.read(&mut [0]),
@@ -220,7 +222,8 @@ fn abbreviate(words: &[&str]) -> String {
 
 /// Sends all variants of the command `name`.
 fn check(server: &Server, cap_bytes: u64, name: &str, command: &Command, texts: &[String]) {
-    let (mut client, large) = (server.connect(), &texts[0]);
+    let mut client = server.connect();
+    let large = &texts[0];
     let data = DATA.iter().filter(|(group, _)| *group == command.spec.group.name());
     let lines = ["flushdb"].into_iter().chain(data.flat_map(|(_, lines)| lines.split("; ")));
     let setup: Vec<Vec<_>> = lines
@@ -234,7 +237,8 @@ fn check(server: &Server, cap_bytes: u64, name: &str, command: &Command, texts: 
                 .map(|option| Template::new(split(option)).between(&split(before), &split(after))),
         );
     }
-    let (count, mut needs_setup) = (REPETITIONS.to_string(), true);
+    let count = REPETITIONS.to_string();
+    let mut needs_setup = true;
     for arguments in all.iter().flat_map(|template| template.variants(texts, &count)) {
         for words in setup.iter().filter(|_| needs_setup) {
             let reply = client.call(&words.iter().map(String::as_str).collect::<Vec<_>>());

@@ -275,7 +275,8 @@ fn compare(
                 _ => found == *expected,
             };
             if !is_equal {
-                let (user, words) = (USERS[case.user].0, case.words.join(" "));
+                let user = USERS[case.user].0;
+                let words = case.words.join(" ");
                 differences
                     .push(format!("{user}, {wrapper:?}, {words}: {found:?}, not {expected:?}"));
             }
@@ -300,7 +301,8 @@ fn compare_at(front: &Server, back: &Server, cases: &[Case], expected: &[Outcome
 #[test]
 fn transactions_scripts_and_replicas_have_the_rights_of_a_direct_request() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (primary, cases) = (Server::start(&["--repl-diskless-sync-delay", "0"]), cases(&listener));
+    let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let cases = cases(&listener);
     let expected = direct(&primary, &cases);
     compare_at(&primary, &primary, &cases, &expected);
 
@@ -314,7 +316,9 @@ fn transactions_scripts_and_replicas_have_the_rights_of_a_direct_request() {
 fn a_cluster_forwards_with_the_rights_of_a_direct_request() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let nodes = cluster_with(&["--cluster-forward", "yes"]);
-    let (front, owner, cases) = (&nodes[1].server, &nodes[OWNER].server, cases(&listener));
+    let front = &nodes[1].server;
+    let owner = &nodes[OWNER].server;
+    let cases = cases(&listener);
     let expected = direct(owner, &cases);
     assert_eq!(nodes[OWNER].ask("acl deluser none app"), "Integer(2)");
     define_users(front, None);
@@ -325,7 +329,8 @@ fn a_cluster_forwards_with_the_rights_of_a_direct_request() {
 #[test]
 fn the_endpoint_forwards_and_merges_with_the_rights_of_a_direct_request() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (nodes, single) = (cluster_with(&[]), Server::start(&[]));
+    let nodes = cluster_with(&[]);
+    let single = Server::start(&[]);
     let mut cases = cases(&listener);
     // Every second request has each of its keys in another slot.
     for case in cases.iter_mut().step_by(2) {
@@ -368,14 +373,16 @@ fn the_endpoint_forwards_and_merges_with_the_rights_of_a_direct_request() {
 #[test]
 fn a_switchover_forwards_with_the_rights_of_a_direct_request() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (first, cases) = (Server::start(&["--repl-diskless-sync-delay", "0"]), cases(&listener));
+    let first = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let cases = cases(&listener);
     let expected = direct(&first, &cases);
     let second = replica_of(&first, &[]);
     let _sentinel = pose_as_sentinel(&first);
     define_users(&first, None);
     define_users(&second, Some("~* &* +@all"));
     switch_over(&first);
-    let (primary, mut clients) = (&second, Clients(first.port, [None, None]));
+    let primary = &second;
+    let mut clients = Clients(first.port, [None, None]);
     compare(&cases, &expected, true, |case, wrapper| {
         let Some((case, expected)) = case else {
             reset_data(primary);
@@ -405,7 +412,8 @@ fn switch_over(primary: &Server) {
 fn no_internal_command_lifts_a_restriction() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let nodes = cluster_with(&[]);
-    let (owner, cases) = (&nodes[OWNER], cases(&listener));
+    let owner = &nodes[OWNER];
+    let cases = cases(&listener);
     let expected = direct(&owner.server, &cases);
     let source = nodes[1].ask("cluster myid");
     // PFSELFTEST only computes, for too long in a debug build.

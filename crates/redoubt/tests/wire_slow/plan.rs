@@ -65,7 +65,8 @@ fn the_memory_estimate_matches_a_filled_server() {
         (0..AHEAD).for_each(|_| drop(client.reply()));
         server.connect().call(&["save"]);
         let used = || server.info("used_memory") - empty;
-        let (keys, elements) = (keys.to_string(), elements.to_string());
+        let keys = keys.to_string();
+        let elements = elements.to_string();
         let shape = ["--type", kind, "--keys", &keys, "--elements", &elements];
         let sizes =
             ["--key-bytes", "20", "--value-bytes", &bytes.to_string(), "--field-bytes", "10"];
@@ -88,7 +89,8 @@ fn the_recommended_settings_keep_a_replica_connected() {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let _replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
     let mut client = primary.connect();
-    let (idle, value) = (format!("127.0.0.1:{}", primary.port), "v".repeat(3 << 20));
+    let idle = format!("127.0.0.1:{}", primary.port);
+    let value = "v".repeat(3 << 20);
     client.call(&["set", "key", &value]);
     for arguments in [&["--data", "20gb"][..], &["--keys", "1000", "--ops", "1"], &[&idle]] {
         assert_eq!(client.call(&["wait", "1", "0"]).as_integer(), Some(1));

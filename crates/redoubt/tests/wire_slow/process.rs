@@ -63,7 +63,8 @@ fn clients_cannot_lift_the_shutdown_pause() {
     let mut control = server.connect();
     control.fill(100);
     control.set("rdb-key-save-delay", "10000000");
-    let (mut stopping, mut writer) = (server.connect(), server.connect());
+    let mut stopping = server.connect();
+    let mut writer = server.connect();
     stopping.send(&request(&["shutdown", "save"]));
     server.wait_for_file("temp-", true);
     assert_eq!(control.call(&["client", "pause", "100000", "write"]), ok());
@@ -81,7 +82,8 @@ fn a_failed_shutdown_preserves_client_pause() {
     let server = Server::start(&[]);
     // The snapshot cannot replace a directory.
     std::fs::create_dir(server.dir.path().join("dump.rdb")).unwrap();
-    let (mut control, mut writer) = (server.connect(), server.connect());
+    let mut control = server.connect();
+    let mut writer = server.connect();
     assert_eq!(control.call(&["client", "pause", "100000", "write"]), ok());
     let failed = "ERR Errors trying to SHUTDOWN. Check logs.";
     assert_eq!(control.call(&["shutdown", "save"]), Value::Error(failed.into()));

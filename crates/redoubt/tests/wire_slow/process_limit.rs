@@ -13,7 +13,8 @@ fn start(options: &str) -> Server {
 
 /// Writes up to 200 MB, and returns the first error.
 fn overfill(server: &Server) -> Option<String> {
-    let (mut client, value) = (server.connect(), "x".repeat(20_000));
+    let mut client = server.connect();
+    let value = "x".repeat(20_000);
     (0..10_000).find_map(|key| {
         Some(client.call(&["set", &key.to_string(), &value]).as_error()?.into_owned())
     })
@@ -52,7 +53,8 @@ fn a_maxmemory_above_the_limit_is_lowered() {
 #[test]
 fn a_script_gets_the_free_memory_and_evicts_no_key() {
     let server = start("--maxmemory 32mb --maxmemory-policy allkeys-lru");
-    let (mut client, mut other) = (server.connect(), server.connect());
+    let mut client = server.connect();
+    let mut other = server.connect();
     ask(&mut client, "debug populate 1000 key 20000");
     let hold = "local all = {} for i = 1, ARGV[1] do all[i] = string.rep('x', 2^20) .. i end";
     let reply = client.call(&["eval", hold, "0", "200"]);

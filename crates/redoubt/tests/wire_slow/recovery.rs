@@ -113,7 +113,8 @@ fn restored(store: &Path, target: &Server, options: &[&str], db: &str, keys: &[&
 
 #[test]
 fn an_accident_is_found_in_the_log_and_undone() {
-    let (site, target) = (Site::new(), Server::start(&[]));
+    let site = Site::new();
+    let target = Server::start(&[]);
     let _run = site.run();
     site.write(&["set a 1", "set b 1", "multi", "set b 2", "unlink c a", "exec", "set b 3"]);
     site.write(&["set c 1"]);
@@ -168,7 +169,8 @@ fn a_missing_or_damaged_object_fails_verify_and_restore_and_deletes_nothing() {
 
 #[test]
 fn a_time_when_no_backup_was_running_cannot_be_restored() {
-    let (site, target) = (Site::new(), Server::start(&[]));
+    let site = Site::new();
+    let target = Server::start(&[]);
     let run = site.run();
     site.write(&["set k before"]);
     stop(run);
@@ -228,7 +230,8 @@ fn a_second_writer_is_refused_and_a_killed_one_is_replaced() {
 
 #[test]
 fn sync_waits_for_a_backup_that_reads_from_a_replica() {
-    let (site, replica) = (Site::new(), Server::start(&["--repl-diskless-sync-delay", "0"]));
+    let site = Site::new();
+    let replica = Server::start(&["--repl-diskless-sync-delay", "0"]);
     replica.connect().call(&["replicaof", "127.0.0.1", &site.server.port.to_string()]);
     site.server.wait_for_info("connected_slaves", 1);
     // The permissions that the manual lists.
@@ -289,7 +292,8 @@ fn search_indexes_are_restored_into_running_servers() {
     site.write(&["ft.dictadd slang lorry", "select 3", "ft.create films schema year numeric"]);
     site.write(&["select 3", "hset b year 1999", "select 0", "ft.dropindex books"]);
     let target = Server::start(&[]);
-    let (mut client, address) = (target.connect(), format!("127.0.0.1:{}", target.port));
+    let mut client = target.connect();
+    let address = format!("127.0.0.1:{}", target.port);
     ask(&mut client, "ft.create other schema title tag");
 
     for rule in ["-ft.create", "-ft.dropindex"] {
@@ -431,7 +435,8 @@ fn stores_of_format_version_2_are_listed_verified_restored_and_continued() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/backups-v2");
     for (name, is_encrypted) in [("plain", false), ("encrypted", true)] {
         let copy = tempfile::tempdir().unwrap();
-        let (store, key) = (copy.path().join(name), copy.path().join("key"));
+        let store = copy.path().join(name);
+        let key = copy.path().join("key");
         for file in files(&samples.join(name)) {
             let target = copy.path().join(file.strip_prefix(&samples).unwrap());
             fs::create_dir_all(target.parent().unwrap()).unwrap();

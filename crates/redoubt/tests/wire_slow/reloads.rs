@@ -77,7 +77,8 @@ fn with_swapdb_only_the_limit_of_the_process_drops_the_old_keys() {
 
 #[test]
 fn a_failed_transfer_leaves_the_old_keys() {
-    let (primary, replica) = (filled("new", ""), filled("old", ""));
+    let primary = filled("new", "");
+    let replica = filled("old", "");
     primary.connect().set("rdb-key-save-delay", "20000");
     follow(&replica, &primary);
     replica.wait_for_info("master_sync_in_progress", 1);
@@ -117,7 +118,8 @@ fn after_losing_the_link_the_replica_loads_the_file_and_resumes() {
 #[test]
 fn a_replica_whose_primary_has_failed_can_be_promoted_after_the_load() {
     let primary = filled("new", "");
-    let (replica, digest) = (reloading(&primary, ""), ask(&mut primary.connect(), "debug digest"));
+    let replica = reloading(&primary, "");
+    let digest = ask(&mut primary.connect(), "debug digest");
     primary.kill();
     let mut client = replica.connect();
     client.set("key-load-delay", "0");

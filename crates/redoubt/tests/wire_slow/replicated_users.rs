@@ -11,7 +11,8 @@ use std::process::{Command, Stdio};
 
 #[test]
 fn a_backup_restores_the_users_to_an_rdb_file() {
-    let (server, store) = (start(&[]), tempfile::tempdir().unwrap());
+    let server = start(&[]);
+    let store = tempfile::tempdir().unwrap();
     ok(&server, "acl setuser early on >pw");
     let address = format!("127.0.0.1:{}", server.port);
     let mut run = backup::command(&["run", &address], store.path());
@@ -31,7 +32,8 @@ fn the_acl_file_changes_a_replicated_user_only_when_its_line_changes() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, "user app on >file\n").unwrap();
     let options = ["--aclfile", file.path().to_str().unwrap()];
-    let (primary, replica) = (start(&options), start(&options));
+    let primary = start(&options);
+    let replica = start(&options);
     replicate(&replica, &primary);
     for line in ["acl setuser app resetpass >command", "acl setuser extra on >pw", "acl load"] {
         ok(&primary, line);
@@ -51,7 +53,8 @@ fn the_acl_file_changes_a_replicated_user_only_when_its_line_changes() {
 
 #[test]
 fn config_rewrite_leaves_no_line_that_restores_a_deleted_user() {
-    let (directory, port) = (tempfile::tempdir().unwrap(), ports::free(1).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let port = ports::free(1).unwrap();
     let path = directory.path().join("redoubt.conf");
     let users = "user changed on nopass\nuser deleted on nopass\n";
     fs::write(&path, format!("port {port}\nbind 127.0.0.1\nacl-replication yes\n{users}")).unwrap();
@@ -141,7 +144,8 @@ fn a_loading_server_and_its_sentinel_serve_only_health_checks() {
     server.connect().fill(1000);
     ok(&server, "acl setuser default >pw");
     assert_reply(&mut log_in(&server, "pw"), "save", "OK");
-    let (directory, [port, sentinel]) = (server.kill(), [(); 2].map(|()| ports::free(1).unwrap()));
+    let directory = server.kill();
+    let [port, sentinel] = [(); 2].map(|()| ports::free(1).unwrap());
     let options = format!(
         "server --bind 127.0.0.1 --port {port} --sentinel-port {sentinel} --key-load-delay 1000000"
     );
@@ -170,13 +174,15 @@ fn a_replica_that_cannot_sync_can_be_repaired_and_then_checks_earlier_logins() {
         primary.port
     );
     let replica = start(&options.split(' ').collect::<Vec<_>>());
-    let (mut anonymous, mut early) = (replica.connect(), log_in(&replica, "pw"));
+    let mut anonymous = replica.connect();
+    let mut early = log_in(&replica, "pw");
     for line in ["config get masterauth", "replicaof no one", "monitor", "get k"] {
         assert_reply(&mut anonymous, line, "LOADING");
         assert_reply(&mut early, line, "LOADING");
     }
     assert_reply(&mut anonymous, "ping", "PONG");
-    let (mut revoked, mut of_sentinel) = (log_in(&replica, "app old"), connect(sentinel));
+    let mut revoked = log_in(&replica, "app old");
+    let mut of_sentinel = connect(sentinel);
     assert_reply(&mut revoked, "config resetstat", "OK");
     assert_reply(&mut of_sentinel, "sentinel flushconfig", "NOAUTH");
     assert_reply(&mut of_sentinel, "auth typo", "OK");
@@ -217,7 +223,8 @@ fn a_new_cluster_node_forwards_nothing_for_a_client_without_the_password() {
     let [old, new] =
         [(); 2].map(|()| cluster::start_with(tempfile::tempdir().unwrap(), &options).unwrap());
     old.ok("cluster addslotsrange 0 16383");
-    let (mut anonymous, mut admin) = (new.server.connect(), old.server.connect());
+    let mut anonymous = new.server.connect();
+    let mut admin = old.server.connect();
     // The new node cannot fetch the users yet.
     assert_reply(&mut admin, "acl setuser default -acl|records", "OK");
     new.meet(&old);
@@ -230,7 +237,8 @@ fn a_new_cluster_node_forwards_nothing_for_a_client_without_the_password() {
 
 #[test]
 fn a_passive_region_retains_its_own_users() {
-    let (active, passive) = (start(&[]), start(&["--masterauth", "paris"]));
+    let active = start(&[]);
+    let passive = start(&["--masterauth", "paris"]);
     let replica = start(&["--masterauth", "paris"]);
     replicate(&replica, &passive);
     ok(&active, "set k v");

@@ -11,7 +11,9 @@ use std::thread;
 #[test]
 fn queries_see_transactions_and_scripts_whole() {
     let server = Server::start(&["--search-timeout", "0"]);
-    let (mut reader, mut writer, mut turn) = (server.connect(), server.connect(), 0);
+    let mut reader = server.connect();
+    let mut writer = server.connect();
+    let mut turn = 0;
     fill(&mut reader, 2_000);
     assert_eq!(ask(&mut reader, CREATE), "OK");
     // A query in a script fails if the initial scan does not finish soon.

@@ -25,7 +25,8 @@ fn numbered(part: &str, count: usize) -> String {
 #[test]
 fn queries_that_multiply_their_input_exceed_the_budget() {
     let server = Server::start(&["--maxmemory-request", "4mb"]);
-    let (mut client, long) = (server.connect(), "x".repeat(100_000));
+    let mut client = server.connect();
+    let long = "x".repeat(100_000);
     for line in [
         "ft.create i schema t text g tag",
         "ft.create j on json schema $.n as n numeric",
@@ -123,7 +124,8 @@ fn queries_and_cursors_evict_no_keys() {
 }
 
 fn check_no_eviction(server: &Server) {
-    let (mut client, mut writer) = (server.connect(), server.connect());
+    let mut client = server.connect();
+    let mut writer = server.connect();
     check(&mut client, "ft.create i schema n numeric", "OK");
     fill(&mut client, 3_000);
     server.wait_for_info("search_total_num_docs_in_indexes", 3_000);

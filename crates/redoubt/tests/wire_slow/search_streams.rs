@@ -73,7 +73,8 @@ fn shards_send_pages_and_contents_on_demand() {
 #[test]
 fn an_index_is_altered_and_dropped_while_clients_are_served() {
     let server = Server::start(&["--appendonly", "yes"]);
-    let (mut admin, mut reader) = (server.connect(), server.connect());
+    let mut admin = server.connect();
+    let mut reader = server.connect();
     assert_eq!(ask(&mut admin, "ft.create i prefix 1 d: schema g tag"), "OK");
     fill(&mut admin, 7_000);
     assert_eq!(ask(&mut admin, "set other 1"), "OK");

@@ -200,8 +200,10 @@ fn a_detached_copy_does_not_fence_its_source() {
 
 #[test]
 fn misconfigurations_are_refused_and_change_nothing() {
-    let (one, other) = (Server::start(OPTIONS), Server::start(OPTIONS));
-    let (three, single) = (cluster::cluster(), cluster::start_in(tempfile::tempdir().unwrap()));
+    let one = Server::start(OPTIONS);
+    let other = Server::start(OPTIONS);
+    let three = cluster::cluster();
+    let single = cluster::start_in(tempfile::tempdir().unwrap());
     single.ok("cluster addslotsrange 0 16383");
     assert_eq!(query(&one, "set k 1"), "OK");
     assert_refused("region replicate", &[&one, &other], "--discard");
@@ -231,7 +233,8 @@ fn misconfigurations_are_refused_and_change_nothing() {
 
 #[test]
 fn a_passive_cluster_adopts_and_follows_the_slots_of_its_source() {
-    let (berlin, paris) = (cluster::cluster(), cluster::cluster());
+    let berlin = cluster::cluster();
+    let paris = cluster::cluster();
     let migrate = |from: usize, range: &str, to: usize| {
         let id = berlin[to].ask("cluster myid");
         berlin[from].ok(&format!("cluster migrateslots slotsrange {range} node {id}"));

@@ -95,7 +95,8 @@ fn a_signal_also_waits_for_an_initial_aof_that_starts_during_the_shutdown() {
 fn the_client_that_requests_a_shutdown_is_disconnected_last() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = cluster::start_with(dir, &["--pidfile", "pid"]).expect("a node").server;
-    let (mut client, pid_file) = (server.connect(), server.dir.path().join("pid"));
+    let mut client = server.connect();
+    let pid_file = server.dir.path().join("pid");
     assert!(pid_file.exists());
     client.send(b"SHUTDOWN\r\n");
     assert_eq!(client.rest(), b"");

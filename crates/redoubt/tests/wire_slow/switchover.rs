@@ -149,9 +149,12 @@ fn scripts_that_wait_for_the_script_thread_run_once_on_the_new_primary() {
     ];
     let (primary, replica) = pair(&[]);
     let _sentinel = pose_as_sentinel(&primary);
-    let (started, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let started = AtomicUsize::new(0);
+    let stop = AtomicBool::new(false);
     let confirmed: i64 = thread::scope(|scope| {
-        let (primary, started, stop) = (&primary, &started, &stop);
+        let primary = &primary;
+        let started = &started;
+        let stop = &stop;
         let spawn = |batch| scope.spawn(move || produce(primary, batch, started, stop));
         let producers: Vec<_> = batches.into_iter().chain(batches).map(spawn).collect();
         wait_until(|| started.load(Ordering::Relaxed) == 6, || "a producer is stuck".to_owned());
@@ -228,7 +231,8 @@ fn a_demoted_primary_confirms_a_write_only_after_the_fsync() {
         (format!("EVAL \"{INCREMENT}\" 1 n\r\n{demote}\r\n"), Value::Integer(1)),
         (format!("MULTI\r\nSET k w\r\n{demote}\r\nEXEC\r\n"), Value::Array(vec![ok(), ok()])),
     ] {
-        let (mut client, sent_at) = (server.connect(), base::clock::monotonic());
+        let mut client = server.connect();
+        let sent_at = base::clock::monotonic();
         client.send(requests.as_bytes());
         while client.reply() != first_reply {}
         let waited = base::clock::monotonic().since(sent_at).0;
@@ -288,7 +292,8 @@ fn the_epoch_is_on_disk_when_a_promotion_is_confirmed() {
     fs::create_dir(replica.dir.path().join("redoubt.id.tmp")).unwrap();
     switch_over(&primary);
     assert_eq!(saved_epoch(&replica), 1);
-    let (mut client, port) = (replica.connect(), ports::free(1).unwrap().to_string());
+    let mut client = replica.connect();
+    let port = ports::free(1).unwrap().to_string();
     for epoch in 2..5 {
         assert_eq!(client.call(&["replicaof", "127.0.0.1", &port]), ok());
         assert_eq!(client.call(&["replicaof", "no", "one"]), ok());

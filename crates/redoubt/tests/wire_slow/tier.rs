@@ -87,7 +87,8 @@ fn a_transaction_reads_more_than_fits_into_memory() {
 #[test]
 fn client_list_reports_a_command_only_after_its_values_are_loaded() {
     let server = start(&format!("{ALL_COLD} --io-threads 1"));
-    let (mut client, mut observer) = (server.connect(), server.connect());
+    let mut client = server.connect();
+    let mut observer = server.connect();
     let list = ["client", "list", "id", &client.id()];
     for round in 0..20 {
         ask(&mut observer, "set key old");
@@ -127,9 +128,11 @@ fn a_script_reads_and_writes_more_than_fits_into_memory() {
 #[test]
 fn the_effects_of_a_large_script_are_replayed_within_the_limit() {
     let line = format!("{SMALL_MEMORY} --appendonly yes --auto-aof-rewrite-percentage 0");
-    let (primary, replica) = (start(&line), start(SMALL_MEMORY));
+    let primary = start(&line);
+    let replica = start(SMALL_MEMORY);
     ask(&mut replica.connect(), &format!("replicaof 127.0.0.1 {}", primary.port));
-    let (mut client, mut reader) = (primary.connect(), replica.connect());
+    let mut client = primary.connect();
+    let mut reader = replica.connect();
     primary.wait_for_info("connected_slaves", 1);
     ask(&mut client, "set before 1");
     assert_eq!(ask(&mut client, "wait 1 0"), "Integer(1)");
@@ -195,7 +198,8 @@ fn the_base_file_counts_toward_the_limit_while_later_writes_are_loaded() {
 
 #[test]
 fn a_replica_replaces_a_large_dataset_and_applies_writes_to_cold_values() {
-    let (primary, replica) = (start(SMALL_MEMORY), start(SMALL_MEMORY));
+    let primary = start(SMALL_MEMORY);
+    let replica = start(SMALL_MEMORY);
     write(&primary, 0..KEYS, 0);
     write(&replica, 0..KEYS / 2, 9);
     ask(&mut replica.connect(), &format!("replicaof 127.0.0.1 {}", primary.port));
@@ -211,7 +215,8 @@ fn a_replica_replaces_a_large_dataset_and_applies_writes_to_cold_values() {
 
 #[test]
 fn a_full_sync_offloads_the_old_values_of_a_replica_whose_memory_is_full() {
-    let (primary, replica) = (start(""), start(SMALL_MEMORY));
+    let primary = start("");
+    let replica = start(SMALL_MEMORY);
     write(&primary, 0..1000, 0);
     write(&replica, 0..KEYS / 2, 9);
     let mut client = primary.connect();
@@ -226,7 +231,8 @@ fn a_full_sync_offloads_the_old_values_of_a_replica_whose_memory_is_full() {
 
 #[test]
 fn a_backup_is_taken_and_verified_with_little_memory() {
-    let (server, store) = (start(SMALL_MEMORY), tempfile::tempdir().unwrap());
+    let server = start(SMALL_MEMORY);
+    let store = tempfile::tempdir().unwrap();
     write(&server, 0..KEYS / 2, 0);
     backup::backup(&["run", &format!("127.0.0.1:{}", server.port), "--once"], store.path());
     let mut verify = backup::command(&["verify"], store.path());
@@ -299,15 +305,16 @@ fn large_collections_are_loaded_one_at_a_time() {
 fn a_full_disk_falls_back_to_the_eviction_policy() {
     const READERS: usize = 8;
     let server = start("--storage-provider flash tier 16mb --maxmemory 16mb");
-    let (mut client, stored) = (server.connect(), fill_disk(&server, "set K V"));
+    let mut client = server.connect();
+    let stored = fill_disk(&server, "set K V");
     assert!(stored * VALUE_BYTES > 20 << 20, "{stored}");
     let info = || ask(&mut server.connect(), "info tier");
     wait_until(|| info().contains("tier_status:disk_full"), info);
     // Concurrent reads empty the files faster than the values return to them.
     thread::scope(|scope| {
         for reader in 0..READERS {
-            let (server, keys) =
-                (&server, stored * reader / READERS..stored * (reader + 1) / READERS);
+            let server = &server;
+            let keys = stored * reader / READERS..stored * (reader + 1) / READERS;
             scope.spawn(move || (0..2).for_each(|_| verify(server, keys.clone(), |_| 0)));
         }
     });
@@ -322,7 +329,8 @@ fn a_full_disk_falls_back_to_the_eviction_policy() {
 fn a_cache_evicts_by_disk_bytes_and_its_replica_syncs_within_memory() {
     const CACHE: &str =
         "--storage-provider flash tier 32mb --maxmemory 16mb --maxmemory-policy allkeys-lru";
-    let (primary, replica) = (start(CACHE), start(CACHE));
+    let primary = start(CACHE);
+    let replica = start(CACHE);
     write(&replica, 0..KEYS / 2, 9);
     let keys = || primary.connect().call(&["dbsize"]).as_integer().unwrap();
     write(&primary, 0..KEYS, 0);
@@ -346,8 +354,8 @@ fn sort_and_mget_do_not_keep_the_values_that_they_read() {
         request(&["hset", &key.to_string(), "rank", &key.to_string(), "body", &value(key, 0)])
     };
     each_key(&server, 0..KEYS, hset, |_, reply| assert_eq!(reply.as_error(), None));
-    let (mut client, keys) =
-        (server.connect(), (0..KEYS).map(|key| key.to_string()).collect::<Vec<_>>());
+    let mut client = server.connect();
+    let keys = (0..KEYS).map(|key| key.to_string()).collect::<Vec<_>>();
     let keys = keys.join(" ");
     ask(&mut client, &format!("sadd all {keys}"));
     // INFO follows in a pipeline, because a transaction would unload the values of MGET itself.
@@ -357,7 +365,8 @@ fn sort_and_mget_do_not_keep_the_values_that_they_read() {
     ] {
         let words: Vec<&str> = line.split(' ').collect();
         client.send(&[request(&words), request(&["info", "memory"])].concat());
-        let (first, info) = (client.reply(), client.reply());
+        let first = client.reply();
+        let info = client.reply();
         assert_eq!(first.as_array().unwrap()[0].as_text().as_deref(), expected);
         let used = client::info::number(&info.as_text().unwrap(), "used_memory").unwrap();
         assert!(used.unsigned_abs() < MAXMEMORY * 3 / 2, "{used} bytes after {line:.7}");
@@ -369,7 +378,8 @@ fn values_that_cannot_be_offloaded_do_not_evict_the_cold_keys() {
     let server =
         start(&format!("{SMALL_MEMORY} --maxmemory-policy allkeys-lru --tier-max-size 10kb"));
     write(&server, 0..KEYS / 2, 0);
-    let (mut client, large) = (server.connect(), "x".repeat(100_000));
+    let mut client = server.connect();
+    let large = "x".repeat(100_000);
     for number in 0..250 {
         assert_eq!(client.call(&["set", &format!("large:{number}"), &large]).as_error(), None);
     }
@@ -445,7 +455,8 @@ fn queries_read_no_document_for_its_short_fields() {
          ft.create j on json prefix 1 j: schema $.n as n numeric $.tag as tag tag $.title as title text $.body as body text",
     );
     for at in 0..12 {
-        let (n, body) = (["1.50", "2", "2.0", "-7"][at % 4], format!("{at}").repeat(200));
+        let n = ["1.50", "2", "2.0", "-7"][at % 4];
+        let body = format!("{at}").repeat(200);
         let tag = ["\"Red\"", "[\"a\",\"B\"]", "true", "[]"][at % 4];
         compare(
             &mut clients,

@@ -52,7 +52,8 @@ fn digest(server: &Server) -> String {
 
 #[test]
 fn a_stream_of_five_times_maxmemory_is_consumed_saved_and_replicated() {
-    let (primary, replica) = (start(SMALL_MEMORY), start(SMALL_MEMORY));
+    let primary = start(SMALL_MEMORY);
+    let replica = start(SMALL_MEMORY);
     fill_stream(&primary);
     assert_eq!(ask(&mut replica.connect(), &format!("replicaof 127.0.0.1 {}", primary.port)), "OK");
     consume(&primary, "first");
@@ -191,7 +192,8 @@ fn hashes_whose_fields_expired_during_a_restart_load_within_memory() {
         request(&["eval", script, "1", &at.to_string(), value])
     });
     let server = Server::start_in(server.kill(), &options(&settings)).unwrap();
-    let (mut client, expected) = (server.connect(), format!("expired_subkeys:{COUNT}"));
+    let mut client = server.connect();
+    let expected = format!("expired_subkeys:{COUNT}");
     base::poll::until(|| ask(&mut client, "info stats").contains(&expected));
     assert_within_memory(&server);
 }

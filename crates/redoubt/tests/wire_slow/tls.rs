@@ -153,7 +153,8 @@ fn a_replica_reports_why_its_handshake_fails() {
     let foreign = Certificates::new();
     certificates
         .put("expired", &certificates.authority.issue("expired", &[], Lifetime::Expired).unwrap());
-    let (expired, key) = (certificates.text("expired.crt"), certificates.text("expired.key"));
+    let expired = certificates.text("expired.crt");
+    let key = certificates.text("expired.key");
     let (_expired_primary, expired_port) =
         certificates.server(&["--tls-cert-file", &expired, "--tls-key-file", &key]);
     let as_client = ["--tls-client-cert-file", &expired, "--tls-client-key-file", &key];
@@ -206,7 +207,8 @@ fn the_cli_verifies_the_sni_name_only_on_request() {
 fn regions_exchange_writes_over_tls() {
     let certificates = Certificates::new();
     let start = |name| certificates.server(&["--tls-replication", "yes", "--region-name", name]);
-    let ((paris, paris_port), (tokyo, tokyo_port)) = (start("paris"), start("tokyo"));
+    let (paris, paris_port) = start("paris");
+    let (tokyo, tokyo_port) = start("tokyo");
     paris.connect().set("region-peers", &format!("tokyo=127.0.0.1:{tokyo_port}"));
     tokyo.connect().set("region-peers", &format!("paris=127.0.0.1:{paris_port}"));
     let value = "v".repeat(1 << 20);
@@ -221,7 +223,8 @@ fn regions_exchange_writes_over_tls() {
 
 #[test]
 fn the_https_console_sends_no_password_without_tls() {
-    let (certificates, primary) = (Certificates::new(), Server::start(&[]));
+    let certificates = Certificates::new();
+    let primary = Server::start(&[]);
     let [port, console] = [(); 2].map(|()| ports::free(1).unwrap());
     let options = format!(
         "server --bind 127.0.0.1 --port 0 --tls-port {port} --metrics-port {console} --requirepass secret \

@@ -86,7 +86,8 @@ fn watched_keys() {
         let counters: Vec<_> = (0..6)
             .map(|_| {
                 scope.spawn(|| {
-                    let (mut client, mut wins) = (server.connect(), 0);
+                    let mut client = server.connect();
+                    let mut wins = 0;
                     for _ in 0..200 {
                         client.call(&["watch", "n"]);
                         let next = integer(&client.call(&["get", "n"])) + 1;

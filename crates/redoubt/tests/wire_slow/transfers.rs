@@ -77,7 +77,8 @@ fn a_running_script_finishes_before_the_slot_of_its_undeclared_key_moves() {
         ("g", eval(&["1", "k", "g"]), ":1\r\n"),
         ("z", in_multi, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n"),
     ] {
-        let (id, Slot(slot)) = (nodes[2].ask("cluster myid"), Slot::of(key.as_bytes()));
+        let id = nodes[2].ask("cluster myid");
+        let Slot(slot) = Slot::of(key.as_bytes());
         let mut client = nodes[1].server.connect();
         client.send(&requests);
         nodes[1].wait("config set maxmemory-samples 5", |text| text.starts_with("BUSY"));

@@ -13,7 +13,8 @@ fn cache(process_limit: &str) -> (Server, Client<TcpStream>) {
     let limits = ["--maxmemory", "32mb", "--maxmemory-process", process_limit];
     let others = ["--maxmemory-policy", "allkeys-lru", "--enable-debug-command", "yes"];
     let server = Server::start(&[limits, others].concat());
-    let (mut client, value) = (server.connect(), "x".repeat(VALUE_BYTES));
+    let mut client = server.connect();
+    let value = "x".repeat(VALUE_BYTES);
     for key in 0..KEYS {
         assert!(client.call(&["set", &key.to_string(), &value]).is_status("OK"));
     }
@@ -66,7 +67,8 @@ fn a_waiting_client_can_finish_sending_its_pipeline() {
     let (server, mut client) = cache("512mb");
     // Without housekeeping, the input buffer stays large for as long as it holds an incomplete request.
     assert_eq!(ask(&mut client, "debug pause-cron 1"), "OK");
-    let (mut job, padding) = (server.connect(), "k".repeat(1_000));
+    let mut job = server.connect();
+    let padding = "k".repeat(1_000);
     // The reads cause 480 MB of replies. The requests after them exceed the buffers of both sockets, and the room below
     // `maxmemory`.
     let gets = request(&["get", "0"]).repeat(24_000);

@@ -51,7 +51,8 @@ fn a_roll_restarts_the_nodes_one_at_a_time() {
         let output_text = String::from_utf8(output.stderr).unwrap();
         (output.status.success(), output_text + &String::from_utf8(output.stdout).unwrap())
     };
-    let (before, primary) = ([0, 1].map(|index| up.process(index)), up.primary());
+    let before = [0, 1].map(|index| up.process(index));
+    let primary = up.primary();
     assert!(up.ask_at(primary, &["set", "k", "v"]).is_status("OK"));
     let (is_done, output_text) = roll();
     assert!(is_done, "{output_text} {}", up.output_text());
@@ -217,7 +218,8 @@ fn a_moved_group_with_absolute_paths_restarts_intact() {
 #[test]
 fn an_external_replica_is_not_treated_as_a_node() {
     let mut up = Up::start();
-    let (primary, port) = (up.port.to_string(), (up.port + NODES).to_string());
+    let primary = up.port.to_string();
+    let port = (up.port + NODES).to_string();
     let mut replica = Command::new(Server::program());
     replica.args(["server", "--bind", "127.0.0.1", "--port", &port, "--save", ""]);
     replica.args(["--replicaof", "127.0.0.1", &primary]).stdout(Stdio::null());

@@ -53,7 +53,8 @@ fn main() {
                 (clock::thread_cpu_us() - start) * 10_000 / CALLS
             };
             let least = (0..PASSES).map(pass).min().unwrap_or(0);
-            let (whole, tenths) = (least / 10, least % 10);
+            let whole = least / 10;
+            let tenths = least % 10;
             writeln!(stdout(), "{user:<6}{line:<32}{whole:>4}.{tenths} ns").expect("stdout");
         }
     }

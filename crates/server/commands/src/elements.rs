@@ -150,7 +150,9 @@ impl<'a> Scan<'a> {
         mut cursor: u64,
         mut step: impl FnMut(u64, &mut Writer<'_>) -> (u64, usize, u64),
     ) {
-        let (mut found, mut written, mut examined) = (Vec::new(), 0, 0);
+        let mut found = Vec::new();
+        let mut written = 0;
+        let mut examined = 0;
         let mut out = Writer::new(&mut found, reply.protocol());
         let mut steps = self.steps_max();
         loop {

@@ -70,7 +70,8 @@ impl<'a, E> PopMany<'a, E> {
         end: impl FnOnce(&'a [u8]) -> Result<E, CommandError>,
     ) -> Result<PopMany<'a, E>, CommandError> {
         let keys = counted_keys(args, CommandError::Syntax)?;
-        let (end, mut count) = (end(args.bytes()?)?, None);
+        let end = end(args.bytes()?)?;
+        let mut count = None;
         while args.left() > 0 {
             if count.is_some() || !args.take_token("COUNT") {
                 return Err(CommandError::Syntax);

@@ -55,8 +55,10 @@ fn keys_are_within_the_arity() {
 #[test]
 fn flags_match_the_key_specs() {
     for command in table().all() {
-        let (name, spec) = (&command.full_name, &command.command.spec);
-        let (write, read) = (command.flags.has(Flag::Write), command.flags.has(Flag::ReadOnly));
+        let name = &command.full_name;
+        let spec = &command.command.spec;
+        let write = command.flags.has(Flag::Write);
+        let read = command.flags.has(Flag::ReadOnly);
         assert!(!(write && read), "{name}");
         let changes = spec.keys.iter().any(|keys| {
             let reads = [KeyFlag::ReadOnly, KeyFlag::NotKey];

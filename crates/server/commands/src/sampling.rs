@@ -155,7 +155,8 @@ pub(crate) fn different<P: Pool>(pool: &P, count: usize, random: &mut Random) ->
         items.truncate(count);
         return items;
     }
-    let (mut seen, mut items) = (HashSet::new(), Vec::with_capacity(count));
+    let mut seen = HashSet::new();
+    let mut items = Vec::with_capacity(count);
     while items.len() < count {
         let Some(item) = pool.one(random) else { break };
         if seen.insert(item.name().to_vec()) {

@@ -17,8 +17,11 @@ pub(crate) fn wait(
     at_once: TimeoutReply,
 ) {
     if cx.may_block() {
-        let (on_timeout, wakes_on_delete, again_in) = (TimeoutReply::NullArray, false, None);
-        let (kind, request_then) = (Some(kind), None);
+        let on_timeout = TimeoutReply::NullArray;
+        let wakes_on_delete = false;
+        let again_in = None;
+        let kind = Some(kind);
+        let request_then = None;
         let wait = Wait {
             keys,
             kind,

@@ -53,7 +53,8 @@ fn fill_and_thin(client: &mut Client<'_>) {
     }
     client.run(&format!("setrange long {} end", 100_000));
     for number in (0..ELEMENTS).filter(|number| number % 4 != 0) {
-        let (text, mut keys) = (text(number), String::from("del"));
+        let text = text(number);
+        let mut keys = String::from("del");
         write!(keys, " string:{number} volatile:{number} small:{number}").expect("a string");
         if number < INTERLEAVED {
             write!(keys, " list:{number} stream:{number}").expect("a string");
@@ -86,7 +87,8 @@ fn sparse_memory_is_compacted() {
     fill_and_thin(&mut client);
     let digest = client.run("debug digest");
     let keys = client.run("dbsize");
-    let (percent, before) = (sparse_percent(), active());
+    let percent = sparse_percent();
+    let before = active();
     assert!(percent > 2 * ENOUGH, "{percent} %");
 
     // Nothing happens while defragmentation is disabled.

@@ -191,13 +191,15 @@ fn cycle(
     seed: u64,
 ) -> MemoryDisk {
     let mut random = Random::from_seed(seed);
-    let (gone, done) = (AtomicBool::new(false), AtomicU64::new(0));
+    let gone = AtomicBool::new(false);
+    let done = AtomicU64::new(0);
     let wanted = random.below(300);
     let power = random.one_in(2);
     let rewrites_at = random.below(600);
     let after = thread::scope(|scope| {
         for (writer, account) in accounts.iter_mut().enumerate() {
-            let (gone, done) = (&gone, &done);
+            let gone = &gone;
+            let done = &done;
             scope.spawn(move || {
                 let mut client = Client::new(node);
                 while !gone.load(Ordering::SeqCst) {
@@ -442,7 +444,8 @@ fn any_failed_call_of_a_load_is_reported_and_changes_nothing() {
     append_only::stop(&node).expect("a flush");
     let calls = loaded.calls();
     assert!(calls >= 6, "{calls}");
-    let (mut disk, mut reported) = (written, 0);
+    let mut disk = written;
+    let mut reported = 0;
     for call in 1..=calls {
         disk = disk.kill();
         disk.set_fault(Some(Fault::Once(call, io::ErrorKind::Other)));
@@ -473,8 +476,8 @@ fn a_restart_resumes_at_the_offset_where_the_file_ends() {
     client.run("set k 2");
     drop(client);
     append_only::flush(&node).expect("a flush");
-    let (end, replid) =
-        (node.role().log().end(), node.role().replication().state().history().replid);
+    let end = node.role().log().end();
+    let replid = node.role().replication().state().history().replid;
     assert!(end > Offset(0));
     append_only::stop(&node).expect("a flush");
     let node = start(&template, &disk.kill(), AppendFsync::Everysec).expect("a start");
@@ -536,7 +539,8 @@ fn no_other_begins(template: &Node, disk: &MemoryDisk, node: &Arc<Node>) {
 
 #[test]
 fn a_rewrite_that_begins_while_a_sync_fails_is_the_only_one() {
-    let (template, disk) = (template(), MemoryDisk::default());
+    let template = template();
+    let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Always).expect("a start");
     let mut client = Client::new(&node);
     disk.hold_syncs(Some(".incr"));
@@ -551,7 +555,8 @@ fn a_rewrite_that_begins_while_a_sync_fails_is_the_only_one() {
 
 #[test]
 fn a_rewrite_of_a_file_turned_on_while_another_ends_is_the_only_one() {
-    let (template, disk) = (template(), MemoryDisk::default());
+    let template = template();
+    let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::No).expect("a start");
     let mut client = Client::new(&node);
     disk.hold_syncs(Some(NEW_BASE));
@@ -586,7 +591,8 @@ fn check_write_succeeds(client: &mut Client<'_>) {
 
 #[test]
 fn a_file_that_is_turned_off_after_a_sync_has_failed_refuses_nothing() {
-    let (template, disk) = (template(), MemoryDisk::default());
+    let template = template();
+    let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Always).expect("a start");
     let mut client = Client::new(&node);
     disk.hold_syncs(Some(".incr"));
@@ -619,7 +625,8 @@ fn a_file_that_is_turned_off_after_a_sync_has_failed_refuses_nothing() {
 
 #[test]
 fn a_file_that_is_turned_off_before_its_first_sync_fails_holds_nothing() {
-    let (template, disk) = (template(), MemoryDisk::default());
+    let template = template();
+    let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Everysec).expect("a start");
     let mut client = Client::new(&node);
     disk.hold_syncs(Some(".incr"));
@@ -693,7 +700,8 @@ fn after_a_full_sync_writes_are_acknowledged_only_once_loadable() {
 
 #[test]
 fn a_file_that_is_turned_on_for_the_first_time_holds_nothing_until_it_is_there() {
-    let (template, disk) = (template(), MemoryDisk::default());
+    let template = template();
+    let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Always).expect("a start");
     let mut client = Client::new(&node);
     assert_eq!(client.run("config set appendonly no"), "+OK\r\n");
@@ -806,7 +814,8 @@ fn a_power_failure_during_a_switch_of_files_leaves_no_gap() {
 
 #[test]
 fn writes_are_synced_while_a_rewrite_installs_its_base_file() {
-    let (template, disk) = (template(), MemoryDisk::default());
+    let template = template();
+    let disk = MemoryDisk::default();
     let node = start(&template, &disk, AppendFsync::Always).expect("a start");
     let mut client = Client::new(&node);
     disk.hold_syncs(Some(NEW_BASE));

@@ -88,8 +88,11 @@ impl CommandGenerator {
 
     /// Generates a command, with its arguments separated by spaces.
     fn command(&mut self) -> String {
-        let (key, other, value) = (self.key(), self.key(), self.value());
-        let (few, n) = (1 + self.below(4), self.below(20));
+        let key = self.key();
+        let other = self.key();
+        let value = self.value();
+        let few = 1 + self.below(4);
+        let n = self.below(20);
         let past = self.one(&["1", "99999999999999", "-5"]);
         match self.below(42) {
             0..3 => format!("set {key} {value}"),
@@ -155,8 +158,8 @@ fn run(worker: &mut Worker<'_>, session: &mut Session, line: &str) {
 fn write(node: &Node, seed: u64) {
     let mut worker = Worker::new(node).expect("a reader slot");
     let mut session = Session::new(node.connections().connect(Origin::default()));
-    let (mut generator, mut left) =
-        (CommandGenerator { random: Random::from_seed(seed), turn: 0 }, COMMANDS);
+    let mut generator = CommandGenerator { random: Random::from_seed(seed), turn: 0 };
+    let mut left = COMMANDS;
     while left > 0 {
         left -= 1;
         if generator.below(10) > 0 {
@@ -190,7 +193,8 @@ fn apply(node: &Node, log: &[u8]) {
     let mut worker = Worker::new(node).expect("a reader slot");
     let origin = Origin { primary: true, ..Origin::default() };
     let mut session = Session::new(node.connections().clients().add(origin));
-    let (mut at, mut raw_from) = (0, 0);
+    let mut at = 0;
+    let mut raw_from = 0;
     while let Some((request, len)) = resp::value::decode(&log[at..]).expect("requests") {
         at += len;
         let words: Vec<&[u8]> = request
@@ -215,7 +219,8 @@ fn apply(node: &Node, log: &[u8]) {
 #[test]
 fn a_replica_matches_a_primary_with_two_writers() {
     for seed in 0..6 {
-        let (primary, replica) = (node(), node());
+        let primary = node();
+        let replica = node();
         let done = std::sync::atomic::AtomicBool::new(false);
         thread::scope(|scope| {
             let writers = [2 * seed, 2 * seed + 1].map(|seed| {

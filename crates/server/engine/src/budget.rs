@@ -124,7 +124,8 @@ impl<'a> Budget<'a> {
     /// Runs `work` that the command does for the node, such as updating an index. What it allocates or frees is not the
     /// command's memory. It must not use the budget.
     pub fn unmetered<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (meter, before) = (self.meter(), balance());
+        let meter = self.meter();
+        let before = balance();
         let result = work();
         meter.baseline.update(|baseline| baseline + (balance() - before));
         result
@@ -242,9 +243,10 @@ impl<'a> Budget<'a> {
     /// only tests whether memory is already full, and a failed allocation aborts the process. A refusal leaves the
     /// budget intact, because each data type has its own reply for it.
     pub fn approve_value(&self, bytes: u64) -> Option<usize> {
-        let (meter, bytes) = (self.meter(), usize::try_from(bytes).ok()?);
-        let (total, is_replayed) =
-            (meter.value_bytes.get().checked_add(bytes)?, self.command.is_none());
+        let meter = self.meter();
+        let bytes = usize::try_from(bytes).ok()?;
+        let total = meter.value_bytes.get().checked_add(bytes)?;
+        let is_replayed = self.command.is_none();
         if total > limits::VALUE_BYTES_MAX && !is_replayed {
             return None;
         }
@@ -427,7 +429,8 @@ impl Limit for Budget<'_> {
         };
         // The earlier replies of a transaction count too, so that its buffer grows geometrically.
         let spare_bytes = left.max((len - reply_bytes) / 2);
-        let (old, most) = (buffer.capacity(), len.saturating_add(spare_bytes));
+        let old = buffer.capacity();
+        let most = len.saturating_add(spare_bytes);
         // A buffer near the limit would be copied again, which takes twice the limit.
         let capacity = if 3 * old > most { most } else { len.max(2 * old) };
         meter.reply_bytes.set(reply_bytes);

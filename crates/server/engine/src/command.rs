@@ -336,7 +336,8 @@ impl CommandTable {
         };
         let only_reads = flags.has(Flag::ReadOnly) && !flags.has(Flag::MayReplicate);
         let may_change = flags.has(Flag::Write) || scope != Scope::None && !only_reads;
-        let (is_local, endpoint) = (is_local(spec, name_words), gates::endpoint::route_of(spec));
+        let is_local = is_local(spec, name_words);
+        let endpoint = gates::endpoint::route_of(spec);
         let is_pipelined = !(is_local || flags.has(Flag::Blocking))
             && endpoint == EndpointRoute::Local
             && spec.forwarding != Forwarding::Watch

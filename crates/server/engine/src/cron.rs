@@ -38,7 +38,8 @@ pub fn tick(node: &Arc<Node>) {
 
 /// Returns whether the node has received nothing recently, and neither eviction nor defragmentation is enabled.
 fn is_idle(node: &Node) -> bool {
-    let (settings, stats) = (node.settings(), node.telemetry().stats());
+    let settings = node.settings();
+    let stats = node.telemetry().stats();
     !node.is_memory_limited()
         && !settings.activedefrag.get()
         && stats.rate(|rates| &rates.bytes_in) == 0

@@ -412,7 +412,8 @@ fn is_delayed(case: &Admission<'_>, active: u32) -> bool {
 
 /// Evaluates the checks of a write for a running command that is one only with certain settings.
 pub fn check_as_write(case: &Admission<'_>) -> Verdict {
-    let (node, active) = (case.node, case.node.active_gates());
+    let node = case.node;
+    let active = case.node.active_gates();
     let is_fenced =
         active & FENCED != 0 && node.role().fence().extent(base::clock::monotonic()).is_some();
     let read_only = if node.role().is_replica() { READ_ONLY } else { 0 };
@@ -486,7 +487,8 @@ fn is_fenced(case: &Admission<'_>) -> bool {
 
 /// Returns whether the command affects slots whose ownership is being transferred.
 fn is_held(case: &Admission<'_>) -> bool {
-    let (slots, command) = (case.node.data().slots(), case.command);
+    let slots = case.node.data().slots();
+    let command = case.command;
     let concerns_all = command.scope == Scope::All && command.flags.has(Flag::Write);
     slots.hold_any(slots::all_named(case).map(|(name, _)| name))
         || concerns_all && slots.hold_some()

@@ -222,8 +222,8 @@ impl<'a> Keys<'a> {
         changes: &'a Cell<bool>,
     ) -> Keys<'a> {
         let expires = node.expires();
-        let (access_flags, left) =
-            (node.telemetry().access_flags().enabled(), LookupEffects::default());
+        let access_flags = node.telemetry().access_flags().enabled();
+        let left = LookupEffects::default();
         Keys {
             node,
             locks,
@@ -311,7 +311,8 @@ impl<'a> Keys<'a> {
     #[inline]
     fn shard(&mut self, db: DbId, key: &[u8]) -> Option<(&mut Shard, u64)> {
         let location = self.location(key);
-        let (shard, hash) = (self.locks.shard(location.shard())?, location.hash);
+        let shard = self.locks.shard(location.shard())?;
+        let hash = location.hash;
         let at = shard.find(db, hash, key).and_then(StoredEntry::expire_at);
         if at.is_some_and(|at| at <= self.now) && !self.shows_expired {
             if self.expires {
@@ -340,7 +341,9 @@ impl<'a> Keys<'a> {
         if !self.expires && !is_delayed() {
             return;
         }
-        let (db, now, location) = (self.db, self.now, self.location(key));
+        let db = self.db;
+        let now = self.now;
+        let location = self.location(key);
         let Some(shard) = self.locks.shard(location.shard()) else { return };
         if shard.db(db).is_some_and(|db| db.may_have_expired(now))
             && let Some((members, emptied)) =
@@ -375,15 +378,16 @@ impl<'a> Keys<'a> {
 
     #[inline]
     fn lookup(&mut self, key: &[u8], touches: bool) -> Option<StoredEntry<'_>> {
-        let (db, clock) = (self.db, self.node.access_clock());
+        let db = self.db;
+        let clock = self.node.access_clock();
         let location = self.location(key);
         let found = self.locks.shard(location.shard())?.find(db, location.hash, key);
         let at = found.and_then(StoredEntry::expire_at);
         let lapsed = at.is_some_and(|at| at <= self.now) && !self.shows_expired;
         let Some(entry) = found.filter(|_| !lapsed) else {
             self.left.misses += 1;
-            let (removes, is_recorded) =
-                (lapsed && self.expires, self.access_flags & access_flags::MISSES != 0);
+            let removes = lapsed && self.expires;
+            let is_recorded = self.access_flags & access_flags::MISSES != 0;
             if removes || is_recorded {
                 self.left.note_miss(db, key, removes, is_recorded);
             }
@@ -537,7 +541,8 @@ impl<'a> Keys<'a> {
     #[inline]
     pub fn put_string(&mut self, key: &[u8], text: &[u8], at: Option<Millis>) -> bool {
         let location = self.location(key);
-        let (db, clock) = (self.db, self.node.access_clock());
+        let db = self.db;
+        let clock = self.node.access_clock();
         if self.access_flags & (access_flags::PUTS | access_flags::CHANGES) != 0 {
             self.note_put(db, key, Kind::String);
         }
@@ -561,7 +566,8 @@ impl<'a> Keys<'a> {
     /// # Errors
     /// Returns `WrongType` if the key holds another type.
     pub fn write_string(&mut self, key: &[u8]) -> Result<StringChange<'_>, CommandError> {
-        let (db, clock) = (self.db, self.node.access_clock());
+        let db = self.db;
+        let clock = self.node.access_clock();
         let len_max = self.string_bytes_max();
         let location = self.location(key);
         let kind = self.peek_metadata(key).map(StoredEntry::kind);

@@ -202,7 +202,8 @@ mod tests {
     /// Simulates 60 s. `load` maps the number of active event loops to the CPU usage of each and their total throughput.
     /// Returns the number that was active for more than 80% of the time.
     fn settle(balancer: &mut Balancer, load: impl Fn(u64) -> (u64, u64)) -> Option<usize> {
-        let (start, mut ticks) = (balancer.decide_at, [0; 9]);
+        let start = balancer.decide_at;
+        let mut ticks = [0; 9];
         for tick in 0..600 {
             let active = balancer.active();
             let (percent, rate) = load(active as u64);

@@ -723,10 +723,13 @@ mod tests {
     fn buffer_for_a_large_argument_is_reserved_and_released() {
         const LENGTH: usize = 3 << 20;
         let (mut connection, mut peer) = connection();
-        let (mut pool, mut found) = (Pool::default(), resp::request::Arguments::new());
+        let mut pool = Pool::default();
+        let mut found = resp::request::Arguments::new();
         let limits = resp::request::Limits { authenticated: true, bulk_bytes_max: LENGTH };
         let text = [format!("*1\r\n${LENGTH}\r\n").as_bytes(), &vec![b'v'; LENGTH]].concat();
-        let (mut sent, mut moves, mut spare) = (0, 0, 0);
+        let mut sent = 0;
+        let mut moves = 0;
+        let mut spare = 0;
         while connection.input.len() < text.len() {
             sent += peer.write(&text[sent..text.len().min(sent + (64 << 10))]).unwrap();
             assert!(matches!(connection.read(&mut pool), Read::Some(_)));

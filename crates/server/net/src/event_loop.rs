@@ -78,7 +78,8 @@ impl<'n> LoopState<'n> {
         mut worker: Worker<'n>,
         driver: Box<dyn Driver>,
     ) -> LoopState<'n> {
-        let (home, node) = (&threads.home, &threads.node);
+        let home = &threads.home;
+        let node = &threads.node;
         worker.large_values.is_reply_taken = true;
         worker.enable_deferral();
         let loops = home.handles.len();

@@ -33,7 +33,8 @@ pub struct BindError {
 
 impl std::fmt::Display for BindError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (address, reason) = (&self.address, base::reason(&self.source));
+        let address = &self.address;
+        let reason = base::reason(&self.source);
         if self.is_unix {
             write!(f, "Failed opening Unix socket {address}: {reason}")
         } else {
@@ -306,7 +307,8 @@ fn open(
     let wanted = wanted.map(|address| (address, is_encrypted)).collect();
     let mut opened = BindOutcome { wanted, listeners: Vec::new() };
     for (entry, addresses) in named {
-        let (mut is_served, mut missing) = (false, None);
+        let mut is_served = false;
+        let mut missing = None;
         for address in addresses {
             match opened.open(address, is_encrypted, held) {
                 Ok(()) => is_served = true,

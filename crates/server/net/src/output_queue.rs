@@ -156,7 +156,9 @@ mod tests {
 
     #[test]
     fn chunks_are_sent_in_order_and_have_no_spare_capacity() {
-        let (mut queue, mut output, mut sent) = (OutputQueue::default(), vec![0; CHUNK_BYTES], 1);
+        let mut queue = OutputQueue::default();
+        let mut output = vec![0; CHUNK_BYTES];
+        let mut sent = 1;
         queue.take(&mut output, &mut sent);
         assert_eq!((queue.len(), output.len(), sent), (0, CHUNK_BYTES, 1), "too small for a chunk");
         output.reserve_exact(3 * CHUNK_BYTES);
@@ -194,7 +196,8 @@ mod tests {
 
     #[test]
     fn large_chunk_frees_its_sent_prefix() {
-        let (mut queue, mut output) = (OutputQueue::default(), vec![0; 8 * SENT_BYTES_MAX]);
+        let mut queue = OutputQueue::default();
+        let mut output = vec![0; 8 * SENT_BYTES_MAX];
         queue.take(&mut output, &mut 0);
         while queue.len() > SENT_BYTES_MAX {
             queue.advance(SENT_BYTES_MAX / 2);

@@ -42,7 +42,8 @@ fn attributes() -> io::Result<libc::sched_attr> {
         sched_deadline: 0,
         sched_period: 0,
     };
-    let (size, pointer) = (attributes.size, &raw mut attributes);
+    let size = attributes.size;
+    let pointer = &raw mut attributes;
     // SAFETY: the kernel writes at most `size` bytes, which is the size of the structure.
     let got =
         unsafe { libc::syscall(libc::SYS_sched_getattr, THIS_THREAD, pointer, size, NO_FLAGS) };

@@ -64,7 +64,8 @@ impl PublishedAccess {
         now: Now,
     ) -> Option<ClientAccess> {
         let timeout_us = node.settings().region_catch_up_timeout.get().unsigned_abs() * 1_000_000;
-        let (progress, now_us) = (site.catch_up_progress(now), now.monotonic_us);
+        let progress = site.catch_up_progress(now);
+        let now_us = now.monotonic_us;
         let mut wait = self.wait.lock();
         // The site of the new term decides.
         if wait.0 != term {

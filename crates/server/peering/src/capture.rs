@@ -79,8 +79,8 @@ impl Recording for CommandChanges {
         if command.result == WriteResult::Rejected {
             return;
         }
-        let (is_dirty, mut keys) =
-            (command.result == WriteResult::Changed, LockedKeys::new(&self.node, data));
+        let is_dirty = command.result == WriteResult::Changed;
+        let mut keys = LockedKeys::new(&self.node, data);
         let mut logged = LoggedCommands::new(&self.node, command);
         let mut record =
             |(db, name): &KeyName, changes: &mut KeyChanges, logged: &mut LoggedCommands<'_>| {

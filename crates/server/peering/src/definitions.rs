@@ -40,9 +40,12 @@ pub(crate) fn start(service: Arc<Service>) -> io::Result<()> {
 
 fn run(service: &Service) {
     let node = &service.node;
-    let (mut worker, shards, mut term) = (None, Shards::default(), Term::default());
+    let mut worker = None;
+    let shards = Shards::default();
+    let mut term = Term::default();
     loop {
-        let (started_us, offers) = (clock::monotonic_us(), node.definitions().take_offers());
+        let started_us = clock::monotonic_us();
+        let offers = node.definitions().take_offers();
         let is_enabled = node.settings().region_definitions.get();
         let number = service.term.load(Ordering::Acquire);
         if term.number != number || !is_enabled || !node.records_changes() {

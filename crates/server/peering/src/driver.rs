@@ -105,7 +105,9 @@ pub(crate) fn run(node: &Arc<Node>, service: &Arc<Service>, events: &Receiver<Ev
         return;
     };
     let mut driver = Driver::new(node, service, KeyspaceStore::new(worker, service));
-    let (mut ticked_at, mut send_at, mut has_work) = (0_u64, 0_u64, false);
+    let mut ticked_at = 0_u64;
+    let mut send_at = 0_u64;
+    let mut has_work = false;
     // The time of the last batch of frames, and the number of entries until then.
     let mut last_batch = (0_u64, 0_u64);
     loop {
@@ -129,7 +131,8 @@ pub(crate) fn run(node: &Arc<Node>, service: &Arc<Service>, events: &Receiver<Ev
         }
         if is_tick || now.monotonic_us >= send_at {
             has_work = driver.work(now);
-            let (now_us, entries) = (now.monotonic_us, node.journal().extent().1.count);
+            let now_us = now.monotonic_us;
+            let entries = node.journal().extent().1.count;
             let (at_us, before) = std::mem::replace(&mut last_batch, (now_us, entries));
             let is_busy = !has_work && (entries - before) * BUSY_ENTRY_US >= now_us - at_us;
             send_at = now_us + if is_busy { BUSY_SEND_INTERVAL_US } else { SEND_INTERVAL_US };
@@ -140,7 +143,8 @@ pub(crate) fn run(node: &Arc<Node>, service: &Arc<Service>, events: &Receiver<Ev
 
 impl<'n> Driver<'n> {
     fn new(node: &'n Arc<Node>, service: &'n Arc<Service>, store: KeyspaceStore<'n>) -> Driver<'n> {
-        let (name, is_named) = (region_name(node), !node.settings().region_name.is_empty());
+        let name = region_name(node);
+        let is_named = !node.settings().region_name.is_empty();
         let is_standalone = !node.settings().cluster_enabled.get();
         Driver {
             node,
@@ -380,8 +384,8 @@ impl<'n> Driver<'n> {
                 // The sender reports the cause when it offers the next one.
                 site.drop_staged();
             }
-            let (result, finished) =
-                (site.apply_staged(&mut self.store, now()), site.take_finished_syncs());
+            let result = site.apply_staged(&mut self.store, now());
+            let finished = site.take_finished_syncs();
             if site.take_has_undone() {
                 self.disconnect_clients();
             }
@@ -399,7 +403,8 @@ impl<'n> Driver<'n> {
     }
 
     fn trim(&mut self, now: Now) {
-        let (journal, limits) = (self.node.journal(), self.store.spool.limits());
+        let journal = self.node.journal();
+        let limits = self.store.spool.limits();
         let has_lost = match &self.site {
             Some(site) => site.trim(&mut self.store, now),
             None => journal.trim(&mut self.store, limits, None),
@@ -415,7 +420,8 @@ impl<'n> Driver<'n> {
     }
 
     fn publish(&mut self) {
-        let (now, site) = (clock::monotonic(), self.site.as_ref());
+        let now = clock::monotonic();
+        let site = self.site.as_ref();
         let mut peers = self.peers.status(site, &self.slots.2, now);
         for peer in &mut peers {
             let oldest =
@@ -437,7 +443,8 @@ impl<'n> Driver<'n> {
         self.service
             .message_slot
             .store(message_slot.map_or(u32::MAX, u32::from), Ordering::Relaxed);
-        let (journal, conflicts) = (self.node.journal(), self.store.conflicts);
+        let journal = self.node.journal();
+        let conflicts = self.store.conflicts;
         let Space { memory: backlog_memory_bytes, disk: backlog_disk_bytes } = journal.space();
         let records = journal.unconfirmed_records();
         *self.service.status.lock() = PeeringStatus {

@@ -85,7 +85,8 @@ impl Greeting {
         peers: &[RegionPeer],
         now_us: u64,
     ) -> Option<String> {
-        let (name, difference_us) = (&own.name, self.wall_us.abs_diff(now_us));
+        let name = &own.name;
+        let difference_us = self.wall_us.abs_diff(now_us);
         Some(if self.target.is_some() != own.is_named {
             "only one of the two servers has a region-name; set it on both or on neither".to_owned()
         } else if self.name == *name && own.is_named {
@@ -103,7 +104,8 @@ impl Greeting {
                 self.name
             )
         } else if self.databases != own.databases {
-            let (theirs, ours) = (own.databases, self.databases);
+            let theirs = own.databases;
+            let ours = self.databases;
             format!(
                 "the peer has {theirs} databases and this server has {ours}; configure the same number"
             )

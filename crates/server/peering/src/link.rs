@@ -67,7 +67,8 @@ impl Link {
     ) -> io::Result<Link> {
         let waker = Arc::new(Wake::new()?);
         let (sender, requests) = mpsc::channel();
-        let (node, service) = (Arc::clone(node), Arc::clone(service));
+        let node = Arc::clone(node);
+        let service = Arc::clone(service);
         let thread = LinkThread { node, service, id, address, requests, waker: Arc::clone(&waker) };
         base::thread::spawn("region-link", OnPanic::ExitProcess, move || thread.run())?;
         Ok(Link { requests: sender, waker })

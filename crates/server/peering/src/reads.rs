@@ -54,7 +54,8 @@ impl ReadSample {
 
     /// Queues `read` if the filter selects it. Otherwise, this writes no shared memory.
     pub(crate) fn add(&self, read: Read<'_>) {
-        let (second, db) = (self.second.load(Ordering::Relaxed), read.db.number());
+        let second = self.second.load(Ordering::Relaxed);
+        let db = read.db.number();
         let salt = u64::from(db) << 24 | u64::from(second) << 8 | u64::from(read.frequency);
         let index = (read.location.hash ^ salt).wrapping_mul(GOLDEN_RATIO) >> (64 - CELL_BITS);
         let cell = usize::try_from(index).ok().and_then(|index| self.cells.get(index));
@@ -110,7 +111,8 @@ mod tests {
     fn sent(sample: &ReadSample, second: u16, keys: impl Iterator<Item = String>) -> usize {
         sample.take(second);
         for key in keys {
-            let (key, location) = (key.as_bytes(), KeyLocation::of(key.as_bytes()));
+            let key = key.as_bytes();
+            let location = KeyLocation::of(key);
             sample.add(Read { db: DbId::ZERO, key, location, frequency: 0 });
         }
         activeactive::entry::entries(&sample.take(second).entries).count()

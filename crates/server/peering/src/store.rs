@@ -36,7 +36,8 @@ pub(crate) struct KeyspaceStore<'n> {
 
 impl<'n> KeyspaceStore<'n> {
     pub(crate) fn new(worker: Worker<'n>, service: &'n Service) -> KeyspaceStore<'n> {
-        let (session, spool) = (Session::internal(&service.node), FileSpool::new(&service.node));
+        let session = Session::internal(&service.node);
+        let spool = FileSpool::new(&service.node);
         KeyspaceStore { worker, session, service, spool, term: 0, conflicts: 0, is_draining: false }
     }
 
@@ -84,7 +85,9 @@ impl Store for KeyspaceStore<'_> {
             self.worker.while_primary(true, || Some(())).ok_or(Unavailable)?;
             self.is_draining = false;
         }
-        let (service, term, node) = (self.service, self.term, &*self.service.node);
+        let service = self.service;
+        let term = self.term;
+        let node = &*self.service.node;
         let commands = edits
             .iter()
             .flat_map(|(db, bytes)| parse_commands(bytes).map(|one| (DbId::client(*db), one)));
@@ -103,7 +106,8 @@ impl Store for KeyspaceStore<'_> {
     }
 
     fn update(&mut self, update: &Update) -> Result<(), Unavailable> {
-        let (service, term) = (self.service, self.term);
+        let service = self.service;
+        let term = self.term;
         let apply = || {
             (service.term.load(Ordering::Acquire) == term)
                 .then(|| service.node.update_journal(update))
@@ -120,7 +124,8 @@ struct LockedStore<'a, 'k, 'n> {
 
 impl Locked for LockedStore<'_, '_, '_> {
     fn with_key(&mut self, id: KeyId<'_>, action: &mut dyn FnMut(&mut dyn Key)) {
-        let (node, location) = (self.node, KeyLocation::of(id.key));
+        let node = self.node;
+        let location = KeyLocation::of(id.key);
         if let Some(db) = node.db_layout().client(id.db).filter(|_| location.slot.0 == id.slot) {
             self.keys.with_data(|data| {
                 LockedKeys::new(node, data)
@@ -157,7 +162,8 @@ impl Locked for LockedStore<'_, '_, '_> {
         *self.conflicts += count;
         let settings = self.node.settings();
         if settings.region_log_conflicts.get() {
-            let (key, db) = (logged_key(id.key, settings.hide_user_data_from_log.get()), id.db);
+            let key = logged_key(id.key, settings.hide_user_data_from_log.get());
+            let db = id.db;
             tracing::info!(
                 "Conflict in key \"{key}\" of database {db}: discarded {count} of the concurrent writes of two regions"
             );

@@ -236,7 +236,8 @@ mod tests {
             ("", CACHE, true),
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let (one, other) = (FileLocks::default(), FileLocks::default());
+            let one = FileLocks::default();
+            let other = FileLocks::default();
             one.update(&settings(dir.path(), first)).unwrap();
             let found = other.update(&settings(dir.path(), second));
             assert_eq!(found.is_ok(), both, "{first:?} and {second:?}");
@@ -291,7 +292,8 @@ mod tests {
     fn concurrent_threads_share_a_lock() {
         for data in [DataFiles::AppendOnly, DataFiles::Snapshot].repeat(50) {
             let dir = tempfile::tempdir().unwrap();
-            let (file_locks, settings) = (FileLocks::default(), settings(dir.path(), ""));
+            let file_locks = FileLocks::default();
+            let settings = settings(dir.path(), "");
             let hold = || file_locks.hold(&settings, data).unwrap().unwrap();
             let [one, other] = thread::scope(|scope| {
                 [(); 2].map(|()| scope.spawn(hold)).map(|thread| thread.join().unwrap())
@@ -304,8 +306,10 @@ mod tests {
     #[test]
     fn unused_locks_are_released() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, other) = (FileLocks::default(), FileLocks::default());
-        let (saves, cache) = (settings(dir.path(), ""), settings(dir.path(), "save \"\""));
+        let one = FileLocks::default();
+        let other = FileLocks::default();
+        let saves = settings(dir.path(), "");
+        let cache = settings(dir.path(), "save \"\"");
         one.update(&saves).unwrap();
         assert!(other.hold(&cache, DataFiles::Snapshot).is_err());
         assert!(one.hold(&saves, DataFiles::Snapshot).is_ok());

@@ -229,7 +229,8 @@ mod tests {
         check(Origin::Unknown, "without a note");
         note(&settings, &disk, None).unwrap();
         check(Origin::Server, "noted");
-        let (next, target) = (Path::new("/d/temp-1.rdb"), Path::new("/d/dump.rdb"));
+        let next = Path::new("/d/temp-1.rdb");
+        let target = Path::new("/d/dump.rdb");
         put("temp-1.rdb", b"REDIS0010 new");
         note(&settings, &disk, Some(next)).unwrap();
         check(Origin::Server, "before a save takes its name");

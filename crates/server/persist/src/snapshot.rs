@@ -249,7 +249,8 @@ impl SnapshotPoint {
             db: None,
             reduced_streams: 0,
         };
-        let (mut failure, mut keys) = (self.begin(sink.writer).err(), 0);
+        let mut failure = self.begin(sink.writer).err();
+        let mut keys = 0;
         let mut delay = self.delay.map(|setting| Delay::new(setting(node.settings())));
         let mut pace = Pace::default();
         let mut yielder = Yielder::default();
@@ -372,7 +373,8 @@ impl<W: io::Write> Sink<'_, W> {
         while let Some(shared) = self.cut.records.next_shared() {
             self.select(shared.db)?;
             let written = shared.write(&mut self.compressor, |bytes| self.writer.records(bytes));
-            let (copied_bytes, retained_bytes) = (shared.copied_bytes, shared.retained_bytes);
+            let copied_bytes = shared.copied_bytes;
+            let retained_bytes = shared.retained_bytes;
             // Free the value before subtracting its size, or it would count as used memory.
             drop(shared);
             self.cut.records.spool.release(copied_bytes);
@@ -460,7 +462,8 @@ fn counts(keyspace: &Keyspace) -> Vec<(DbId, u64, u64)> {
     let mut counts: Vec<(DbId, u64, u64)> = Vec::new();
     keyspace.each_shard(|_, shard| {
         for (number, db) in shard.all_dbs() {
-            let (keys, volatile) = (db.len() as u64, db.volatile() as u64);
+            let keys = db.len() as u64;
+            let volatile = db.volatile() as u64;
             match counts.iter_mut().find(|(known, ..)| *known == number) {
                 Some((_, all_keys, all_volatile)) => {
                     *all_keys += keys;

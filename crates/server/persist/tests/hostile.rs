@@ -45,7 +45,8 @@ fn digest(entry: &Entry) -> String {
 #[test]
 fn corrupt_payloads_neither_panic_nor_overallocate() {
     let samples = samples();
-    let (mut random, mut built) = (Random::from_seed(5), 0);
+    let mut random = Random::from_seed(5);
+    let mut built = 0;
     let limits = Limits::default();
     for round in 0..times(MUTATIONS) {
         let sample = &samples[usize::try_from(round % samples.len() as u64).unwrap()];
@@ -88,7 +89,8 @@ fn corrupt_snapshots_neither_panic_nor_overallocate() {
     let sound = corpus::file(17, &[records, module.to_vec()].concat());
     let options = LoadOptions { checksum: false, ..LoadOptions::default() };
     let (whole, ..) = read_dataset(&sound[..], options, |_| {}).unwrap();
-    let (mut random, mut loaded) = (Random::from_seed(6), 0);
+    let mut random = Random::from_seed(6);
+    let mut loaded = 0;
     for _ in 0..times(MUTATIONS / 50) {
         let mut bytes = sound.clone();
         mutate(&mut bytes, 9, &mut random);

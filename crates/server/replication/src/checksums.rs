@@ -10,7 +10,8 @@ const BLOCKS: [u64; 2] = [64, 1];
 
 /// Returns the checksums of the ranges that extend to the end of `log`.
 pub(super) fn of_all(log: &Log) -> Vec<StreamChecksum> {
-    let (first, to) = (log.summed_from(), log.end());
+    let first = log.summed_from();
+    let to = log.end();
     let block = SEGMENT_BYTES as u64;
     let last = to.0 - to.0 % block;
     let parts = BLOCKS.map(|blocks| Offset(last.saturating_sub(blocks * block)));

@@ -105,7 +105,8 @@ pub(super) struct DiskBacklog {
 impl DiskBacklog {
     pub(super) fn new(node: Arc<Node>) -> DiskBacklog {
         let state = Mutex::new(Rank::DiskBacklog, State::default());
-        let (runs, stopping) = (AtomicBool::new(false), AtomicBool::new(false));
+        let runs = AtomicBool::new(false);
+        let stopping = AtomicBool::new(false);
         DiskBacklog { node, state, needed_from: AtomicU64::new(NOT_NEEDED), runs, stopping }
     }
 
@@ -137,7 +138,8 @@ impl DiskBacklog {
             return Err(ReadError::Lagged);
         }
         let Some(part) = state.parts.iter().find(|part| at < part.end()) else { return Ok(0) };
-        let (skip, file) = (at - part.start, Arc::clone(&part.file));
+        let skip = at - part.start;
+        let file = Arc::clone(&part.file);
         let count = usize::try_from(part.end() - at).unwrap_or(usize::MAX).min(max);
         drop(state);
         let before = out.len();
@@ -205,7 +207,8 @@ impl DiskBacklog {
 
     /// Moves the stream to disk for as long as the disk backlog is needed.
     fn run(&self) {
-        let (mut reader, mut piece) = (None, Vec::new());
+        let mut reader = None;
+        let mut piece = Vec::new();
         let mut not_before = Millis(0);
         loop {
             let state = self.state.lock();
@@ -267,7 +270,8 @@ impl DiskBacklog {
 
     /// Returns the limits that the settings and the free disk space allow.
     fn capacity(&self, directory: &Path) -> io::Result<SizeLimits> {
-        let (backlog, size) = (self.backlog_bytes(), settings::spill_bytes(&self.node));
+        let backlog = self.backlog_bytes();
+        let size = settings::spill_bytes(&self.node);
         // The oldest file is deleted as a unit.
         let least = settings::limits(&self.node).0.saturating_add(FILE_BYTES_MAX);
         let held = self.state.lock().bytes();

@@ -26,8 +26,9 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     let Some(primary) = primary else { return machine.unfollow() };
     let end = node.role().log().end();
     let state = node.role().replication().state();
-    let (history, ever_synced, is_user_request) =
-        (state.history(), state.link.ever_synced, state.is_user_request);
+    let history = state.history();
+    let ever_synced = state.link.ever_synced;
+    let is_user_request = state.is_user_request;
     let is_switchover = state.failover.is_in_progress();
     drop(state);
     if is_switchover {
@@ -66,7 +67,9 @@ pub fn replace(
     mut dataset: Dataset,
     (replid, offset): (RunId, Offset),
 ) -> Vec<Shard> {
-    let (role, keys, stream_db) = (node.role(), dataset.keys, dataset.stream_db);
+    let role = node.role();
+    let keys = dataset.keys;
+    let stream_db = dataset.stream_db;
     // The new marker is set last, so that the AOF writer never combines it with an offset of the old log.
     let records = std::mem::replace(&mut dataset.aux_data.lossless, role.lossless().records());
     let ancestors = std::mem::take(&mut dataset.ancestors);

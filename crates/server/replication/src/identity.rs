@@ -68,7 +68,8 @@ impl Identity {
     /// Generates a random identity, whose file is `storage` if that is given.
     pub fn generate(storage: Option<(PathBuf, File)>) -> Identity {
         let mut random = Random::from_system();
-        let (node, group) = (RunId::generate(&mut random), RunId::generate(&mut random));
+        let node = RunId::generate(&mut random);
+        let group = RunId::generate(&mut random);
         Identity { storage, node, group, epoch: 0 }
     }
 
@@ -152,7 +153,8 @@ mod tests {
     fn servers_in_one_directory_keep_their_identities_across_restarts() {
         let dir = tempfile::tempdir().unwrap();
         let begin = |port| Identity::load_or_create(dir.path(), port).unwrap();
-        let (mut first, second) = (begin(1), begin(2));
+        let mut first = begin(1);
+        let second = begin(2);
         assert_ne!(first.node, second.node);
         first.advance(first.group, 7).unwrap();
         first.advance(first.group, 6).unwrap();
@@ -161,7 +163,8 @@ mod tests {
         let nodes = (first.node, second.node);
         drop((first, second));
         // The start order does not matter.
-        let (second, first) = (begin(2), begin(1));
+        let second = begin(2);
+        let first = begin(1);
         assert_eq!((first.node, second.node), nodes);
         assert_eq!(first.epoch, 7);
     }

@@ -295,7 +295,8 @@ impl Inbound<'_> {
 
     fn feed(&mut self, now: Millis, bytes: &[u8]) {
         self.node.telemetry().stats().repl_bytes_in.add(bytes.len() as u64);
-        let (shared, role_generation) = (self.shared, self.role_generation);
+        let shared = self.shared;
+        let role_generation = self.role_generation;
         let current = || shared.role_generation.load(Ordering::Acquire) == role_generation;
         let activity = &self.node.connections().loops().slow_commands().stream;
         match activity.track(now, || self.stream.feed(now, bytes, &mut self.machine, &current)) {
@@ -408,7 +409,8 @@ impl Inbound<'_> {
         let main = self.connection.as_ref().map(|connection| connection.watch(read));
         let snapshot =
             self.snapshot_connection.as_ref().map(|connection| connection.watch(loader_has_room));
-        let (has_main, has_snapshot) = (main.is_some(), snapshot.is_some());
+        let has_main = main.is_some();
+        let has_snapshot = snapshot.is_some();
         let watches: Vec<_> = main.into_iter().chain(snapshot).collect();
         let mut ready = wake::wait(Some(&self.shared.inbound.wake), &watches, timeout).into_iter();
         let main = has_main.then(|| ready.next()).flatten();

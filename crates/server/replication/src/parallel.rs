@@ -97,7 +97,8 @@ impl ApplyThreads {
 
 impl ApplyThread {
     fn start(node: &Arc<Node>, number: usize) -> io::Result<ApplyThread> {
-        let ((jobs, queue), (finished, results)) = (mpsc::channel::<Job>(), mpsc::channel());
+        let (jobs, queue) = mpsc::channel::<Job>();
+        let (finished, results) = mpsc::channel();
         let node = Arc::clone(node);
         let run = move || {
             let Some(mut worker) = Worker::new(&node) else { return };

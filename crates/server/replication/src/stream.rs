@@ -176,7 +176,8 @@ impl<'n> Stream<'n> {
             return Ok(());
         };
         let Some(mut threads) = self.threads.take() else { return Ok(()) };
-        let (start, mut count) = (*done, 0);
+        let start = *done;
+        let mut count = 0;
         while matches!(stop, Stop::Full) && self.window.is_independent() {
             threads.distribute(&self.window, &self.input, db);
             count += self.window.pending.len() as u64;

@@ -69,7 +69,8 @@ impl Server {
         listeners.listen(&settings).unwrap();
         let net::Loops { loops, mailboxes, handles } = net::make_loops(2, listeners).unwrap();
         let identity = Identity::load_or_create(&dir, i64::from(port)).unwrap();
-        let (settings, node_id) = (Arc::new(settings), Some(identity.node));
+        let settings = Arc::new(settings);
+        let node_id = Some(identity.node);
         let config = NodeConfig { settings, loops: 2, node_id, disk, ..NodeConfig::default() };
         let node = Arc::new(Node::with_config(CommandTable::new(&commands::all(), &[]), config));
         node.set_mailboxes(mailboxes);
@@ -205,7 +206,8 @@ fn under_load<T>(primary: &Server, seed: u64, action: impl FnOnce() -> T) -> T {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            let (mut client, mut random) = (primary.client(), Random::from_seed(seed));
+            let mut client = primary.client();
+            let mut random = Random::from_seed(seed);
             while !stop.load(Ordering::Acquire) {
                 client.write(&mut random);
                 base::poll::pause();
@@ -221,7 +223,8 @@ fn under_load<T>(primary: &Server, seed: u64, action: impl FnOnce() -> T) -> T {
 #[track_caller]
 fn check_equal(primary: &Server, replica: &Server) {
     until("the replica has everything", || replica.has_all_of(primary));
-    let (local, remote) = (primary.dump(), replica.dump());
+    let local = primary.dump();
+    let remote = replica.dump();
     assert!(local == remote, "{} keys and {} keys differ", local.len(), remote.len());
 }
 
@@ -230,7 +233,8 @@ fn a_replica_gets_everything_while_writes_go_on() {
     for diskless in [true, false] {
         let with = settings();
         with.repl_diskless_sync.set(diskless);
-        let (primary, replica) = (Server::start(with), Server::start(settings()));
+        let primary = Server::start(with);
+        let replica = Server::start(settings());
         let mut client = replica.client();
         client.check("SET lost forever", "+OK\r\n");
         under_load(&primary, 1, || {
@@ -252,7 +256,8 @@ fn a_replica_gets_everything_while_writes_go_on() {
 
 #[test]
 fn a_broken_link_resumes_with_a_partial_resync() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     under_load(&primary, 2, || {
@@ -359,7 +364,8 @@ fn a_replica_passes_the_selected_database_to_its_replicas() {
 
 #[test]
 fn a_transaction_is_applied_atomically() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     let stop = AtomicBool::new(false);
@@ -432,7 +438,8 @@ fn a_stalled_replica_is_dropped_without_blocking_others() {
     let with = settings();
     let limit = ClassLimit { hard_bytes: 4 << 20, soft_bytes: 0, soft_seconds: 0 };
     with.client_output_buffer_limit.set(Arc::new([limit; 3]));
-    let (primary, replica) = (Server::start(with), Server::start(settings()));
+    let primary = Server::start(with);
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     let mut lazy = raw_replica(&primary);
@@ -523,7 +530,8 @@ const EXEC: &str = "*1\r\n$4\r\nEXEC\r\n";
 
 #[test]
 fn a_command_that_cannot_be_applied_forces_a_full_sync() {
-    let (primary, replica) = (FakePrimary::new(), Server::start(settings()));
+    let primary = FakePrimary::new();
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     for (offset, bad) in [
         (100, "*1\r\n$3\r\nFOO\r\n"),
@@ -563,7 +571,8 @@ fn a_command_that_cannot_be_applied_forces_a_full_sync() {
 
 #[test]
 fn a_partial_transaction_is_dropped_on_promotion_and_requested_again_on_reconnect() {
-    let (primary, replica) = (FakePrimary::new(), Server::start(settings()));
+    let primary = FakePrimary::new();
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     let (mut reader, _) = primary.accept();
     FakePrimary::full_sync(&mut reader, 0);
@@ -591,7 +600,8 @@ fn a_partial_transaction_is_dropped_on_promotion_and_requested_again_on_reconnec
 
 #[test]
 fn a_getack_is_answered_without_its_own_bytes() {
-    let (primary, replica) = (FakePrimary::new(), Server::start(settings()));
+    let primary = FakePrimary::new();
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     let (mut reader, _) = primary.accept();
     FakePrimary::full_sync(&mut reader, 0);
@@ -613,7 +623,8 @@ fn a_getack_is_answered_without_its_own_bytes() {
 
 #[test]
 fn a_broken_transfer_leaves_the_old_data() {
-    let (primary, replica) = (FakePrimary::new(), Server::start(settings()));
+    let primary = FakePrimary::new();
+    let replica = Server::start(settings());
     replica.client().check("SET old value", "+OK\r\n");
     replica.follow(Some(primary.port));
     for broken in [&b"$100\r\nREDIS0009"[..], b"$20\r\nREDIS0009 but not really", b"$0\r\n"] {
@@ -631,7 +642,8 @@ fn a_broken_transfer_leaves_the_old_data() {
 
 #[test]
 fn an_older_primary_is_refused_until_the_grace_period_ends() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     replica.follow(None);
@@ -645,7 +657,8 @@ fn an_older_primary_is_refused_until_the_grace_period_ends() {
 
 #[test]
 fn wait_returns_promptly() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the replica is online", || {
         primary

@@ -105,7 +105,8 @@ impl RequestHandler for Session<'_> {
         request: CommandRequest,
         dialect: Dialect,
     ) -> Outcome<Exit<'h>> {
-        let (heap, Buffers { arguments, reply }) = (frame.heap, &mut *self.buffers);
+        let heap = frame.heap;
+        let Buffers { arguments, reply } = &mut *self.buffers;
         let fail =
             if request == CommandRequest::ProtectedCall { Exit::Return } else { Exit::Error };
         let arguments = match arguments.fill(frame, self.host) {

@@ -36,7 +36,8 @@ pub fn table(lua: &Lua) -> mlua::Result<mlua::Table> {
         unpack(frame, 1, offset)
     })?;
     direct::add(lua, &table, "unpack_limit", |frame| {
-        let (limit, offset) = (frame.integer(2)?, frame.integer_or(3, 0)?);
+        let limit = frame.integer(2)?;
+        let offset = frame.integer_or(3, 0)?;
         unpack(frame, limit, offset)
     })?;
     Ok(table)
@@ -90,7 +91,8 @@ impl Packer {
 
     fn table(&mut self, table: Table<'_>, depth: usize) -> Outcome<()> {
         direct::step()?;
-        let (mut len, mut largest) = (0, Some(0));
+        let mut len = 0;
+        let mut largest = Some(0);
         for [key, _] in table.pairs() {
             len += 1;
             largest = match key.as_integer() {

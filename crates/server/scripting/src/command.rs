@@ -47,7 +47,8 @@ impl ArgumentBuffer {
     ) -> Result<CommandArgs<'_>, &'static str> {
         self.bytes.clear();
         self.ranges.clear();
-        let (mut start, mut is_measured) = (0, false);
+        let mut start = 0;
+        let mut is_measured = false;
         for value in frame.args() {
             match value {
                 Value::String(text) => {

@@ -432,7 +432,9 @@ impl Runner {
             words.push(Bytes(word.as_ptr(), word.len()));
         }
         let [keys, args] = [keys, args].map(|list| list.len().try_into().unwrap_or(c_int::MAX));
-        let (state, limit, mut value) = (self.state, self.bytes_max, Value::Nil);
+        let state = self.state;
+        let limit = self.bytes_max;
+        let mut value = Value::Nil;
         // SAFETY: The runner is borrowed, so the stack is empty, with 20 free slots. `mlua` checks that both functions
         // belong to the state. `words` has at least `keys + args` elements, and C catches all errors.
         let has_returned = self.lua.exec_raw_lua(|raw| unsafe {

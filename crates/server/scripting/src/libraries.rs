@@ -129,7 +129,8 @@ impl Libraries {
     fn start(options: Options) -> mlua::Result<Libraries> {
         let mut loading = None;
         let runtime = Runtime::new(options, |setup| {
-            let (lua, natives) = (setup.lua, setup.natives);
+            let lua = setup.lua;
+            let natives = setup.natives;
             for dialect in Dialect::ALL {
                 lua.globals().raw_set(dialect.name(), api::table(setup, dialect)?)?;
             }
@@ -149,7 +150,8 @@ impl Libraries {
         let globals = runtime.lua.create_table()?;
         globals.set_metatable(Some(runtime.lua.create_table()?))?;
         Seal::new(runtime.lock.clone()).table(&globals)?;
-        let (loaded, by_name) = (BTreeMap::new(), FunctionIndex::new());
+        let loaded = BTreeMap::new();
+        let by_name = FunctionIndex::new();
         let libraries = Libraries { runtime, globals, loading, loaded, by_name };
         libraries.show(&libraries.runtime.lua.globals())?;
         Ok(libraries)

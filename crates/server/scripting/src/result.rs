@@ -82,7 +82,8 @@ impl<'a, 'h, 'w> Results<'a, 'h, 'w> {
         } else if let Some((format, text)) = verbatim(heap, heap.field(table, "verbatim_string")) {
             self.out.verbatim(format, text);
         } else if let Value::Table(map) = heap.field(table, "map") {
-            let (position, mut len) = (self.out.deferred(), 0);
+            let position = self.out.deferred();
+            let mut len = 0;
             for [key, value] in map.pairs() {
                 self.write(key, depth)?;
                 self.write(value, depth)?;
@@ -90,7 +91,8 @@ impl<'a, 'h, 'w> Results<'a, 'h, 'w> {
             }
             self.out.finish_map(position, len);
         } else if let Value::Table(set) = heap.field(table, "set") {
-            let (position, mut len) = (self.out.deferred(), 0);
+            let position = self.out.deferred();
+            let mut len = 0;
             for [member, _] in set.pairs() {
                 self.write(member, depth)?;
                 len += 1;

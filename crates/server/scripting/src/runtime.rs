@@ -92,7 +92,8 @@ impl Runtime {
         let locals = lua.globals().raw_get("locals")?;
         // Shared with `lua/sandbox.c`: the function that handles requests, and the error of the last failed request.
         let slot = lua.create_table_with_capacity(2, 0)?;
-        let (generator, json) = (Generator::default(), cjson::SharedSettings::default());
+        let generator = Generator::default();
+        let json = cjson::SharedSettings::default();
         environment::fill(&lua, &natives, &generator, &json)?;
         add(&Setup { lua: &lua, natives: &natives, slot: &slot, version: options.version })?;
         environment::make_strict(&lua, &natives, &lua.globals())?;

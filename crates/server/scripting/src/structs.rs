@@ -131,7 +131,8 @@ fn pack(lua: &Lua, mut args: Args) -> Outcome<Value> {
     args.0.push(Value::Nil);
     let format = format.as_bytes();
     let mut format = Format::new(&format);
-    let (mut out, mut at) = (Vec::new(), 2);
+    let mut out = Vec::new();
+    let mut at = 2;
     let mut allowance = Allowance::new(usize::MAX);
     while let Some(item) = format.next()? {
         allowance.check(&out, 0)?;
@@ -186,8 +187,10 @@ fn integer(number: f64) -> u64 {
 }
 
 fn unpack(lua: &Lua, args: &Args) -> Outcome<MultiValue> {
-    let (format, data) = (args.string(lua, 1)?, args.string(lua, 2)?);
-    let (format, data) = (format.as_bytes(), data.as_bytes());
+    let format = args.string(lua, 1)?;
+    let data = args.string(lua, 2)?;
+    let format = format.as_bytes();
+    let data = data.as_bytes();
     let first = args.integer_or(lua, 3, 1)?;
     if first == 0 {
         return Err(Raise::Argument(3, "offset must be 1 or greater".to_owned()));

@@ -242,10 +242,8 @@ fn codecs_accept_arbitrary_bytes() {
     let all: Vec<u8> = (0..=255).collect();
     for _ in 0..5_000 {
         let json = random_bytes(&mut random, b"[]{}\",:0123456789.eE+-xnultrfaseNIi\\u \0");
-        let (data, format) = (
-            random_bytes(&mut random, &all),
-            random_bytes(&mut random, b"bBhHlLTiIfdxcs0123456789<>! ?"),
-        );
+        let data = random_bytes(&mut random, &all);
+        let format = random_bytes(&mut random, b"bBhHlLTiIfdxcs0123456789<>! ?");
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out, Protocol::Resp2);
         scripts.run(&sha, &[], &[&json, &data, &format], &mut Mock::default(), &mut writer);

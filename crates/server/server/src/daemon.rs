@@ -55,7 +55,8 @@ pub(crate) fn spawn(input: Option<&str>) -> io::Result<()> {
     if let (Some(mut pipe), Some(input)) = (daemon.stdin.take(), input) {
         pipe.write_all(input.as_bytes())?;
     }
-    let (errors, (relayed, ended)) = (daemon.stderr.take(), channel());
+    let errors = daemon.stderr.take();
+    let (relayed, ended) = channel();
     thread::spawn("relay", OnPanic::ExitThread, move || {
         relayed.send(errors.map(|mut errors| io::copy(&mut errors, &mut io::stderr())))
     })?;

@@ -116,7 +116,8 @@ impl DebugSessions {
             node.connections().clients().remove(debug_session.session.info.id);
             return Ok(());
         }
-        let (node, copying) = (Arc::clone(node), Arc::clone(&self.copying));
+        let node = Arc::clone(node);
+        let copying = Arc::clone(&self.copying);
         let started = start("debugger-copies", move || {
             node.services().take_slices(Slices::Background);
             let own = node.for_copies();
@@ -164,7 +165,8 @@ impl Client {
 
     /// Parses the next request from the input buffer.
     fn next(&mut self) -> Option<DebuggerInput> {
-        let (mut words, limits) = (Arguments::new(), Limits::default());
+        let mut words = Arguments::new();
+        let limits = Limits::default();
         loop {
             match self.parser.parse(&self.input, &limits, &mut words) {
                 Ok(Progress::Complete { consumed }) => {

@@ -93,7 +93,8 @@ impl StartupFormat {
             return text.to_owned();
         }
         let message = Message { text: text.trim().to_owned(), fields: Vec::new() };
-        let (process, now) = ((std::process::id(), self.role), timestamp(self.timestamp));
+        let process = (std::process::id(), self.role);
+        let now = timestamp(self.timestamp);
         format_line(self.format, process, &now, Level::ERROR, &message).trim_end().to_owned()
     }
 }

@@ -297,7 +297,8 @@ fn connect(
     (host, port, _): &Endpoint,
     timeout: Millis,
 ) -> Result<CachedConnection, Failure> {
-    let (to, options) = (HostPort::new(&**host, *port), Peer::Migrate.options(node, timeout));
+    let to = HostPort::new(&**host, *port);
+    let options = Peer::Migrate.options(node, timeout);
     let link = BlockingLink::connect(&to, options).map_err(|error| match error {
         LinkError::Resolve(_) | LinkError::TlsConfig(_) => Failure::Final(CONNECTING.to_owned()),
         // Redis notices a failed connection attempt only when it writes.

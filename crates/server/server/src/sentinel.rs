@@ -304,7 +304,8 @@ pub(crate) fn check(options: &Options) -> Result<(), StartError> {
 
 /// Returns the configuration merged with the saved state, and the state file.
 fn with_state(options: &Options) -> Result<(Config, StateFile), StartError> {
-    let (path, configured) = (&options.state, options.config.clone());
+    let path = &options.state;
+    let configured = options.config.clone();
     let file_error = |error| StartError::File { path: path.clone(), error };
     if options.state_is_configuration {
         // Replacing a file does not require write permission on it, but a read-only file is not meant to change.

@@ -112,7 +112,9 @@ fn spawn(node: Arc<Node>) -> Thread {
 }
 
 fn run(node: &Arc<Node>) {
-    let (mut follower, mut fencer, mut replicas) = (None, None, None);
+    let mut follower = None;
+    let mut fencer = None;
+    let mut replicas = None;
     loop {
         let state = node.role().standby().state();
         let is_primary = node.role().leads_region() && !node.data().is_loading();

@@ -50,7 +50,8 @@ pub enum Supervisor {
 impl Supervisor {
     /// Detects the manager that `supervised` specifies, using the environment.
     pub fn find(supervised: Supervised, variable: impl Fn(&str) -> Option<OsString>) -> Supervisor {
-        let (upstart, systemd) = (variable("UPSTART_JOB"), variable("NOTIFY_SOCKET"));
+        let upstart = variable("UPSTART_JOB");
+        let systemd = variable("NOTIFY_SOCKET");
         let supervised = match supervised {
             Supervised::Auto if upstart.is_some() => Supervised::Upstart,
             Supervised::Auto if systemd.is_some() => Supervised::Systemd,

@@ -136,7 +136,8 @@ pub fn hide_passwords() {
 fn argument_range(stat: &str) -> Option<(u64, u64)> {
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut fields = fields.split(' ').skip(START_FIELD);
-    let (begin, end) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    let begin = fields.next()?.parse().ok()?;
+    let end = fields.next()?.parse().ok()?;
     (begin != 0 && begin < end).then_some((begin, end))
 }
 

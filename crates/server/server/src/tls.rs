@@ -56,7 +56,8 @@ impl Tls {
     /// # Errors
     /// Returns an error if a setting or file is invalid.
     pub(crate) fn start(settings: &Arc<Settings>) -> Result<Arc<Tls>, TlsSetupError> {
-        let (settings, shared_config) = (Arc::clone(settings), Arc::default());
+        let settings = Arc::clone(settings);
+        let shared_config = Arc::default();
         let fingerprints = Mutex::new(Rank::Certificates, Vec::new());
         let tls = Arc::new(Tls { settings, shared_config, fingerprints });
         tls.reload()?;

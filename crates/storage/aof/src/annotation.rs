@@ -84,7 +84,8 @@ fn parse_known(text: &[u8]) -> Option<Annotation> {
             let mut words = rest.split(' ');
             let mut word = || words.next();
             let checksum = u32::from_str_radix(word()?, 16).ok()?;
-            let (since, synced) = (word()?.parse().ok()?, word()?.parse().ok()?);
+            let since = word()?.parse().ok()?;
+            let synced = word()?.parse().ok()?;
             let replid = RunId::parse(word()?.as_bytes())?;
             let place = (replid, Offset(word()?.parse().ok()?));
             Some(Annotation::Checksum(Checksum { checksum, since, synced, place }))

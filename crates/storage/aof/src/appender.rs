@@ -304,7 +304,9 @@ mod tests {
             let path = Path::new(PATH);
             let mut appender = Appender::create(&disk, path).unwrap();
             disk.sync_directory(Path::new("/d")).unwrap();
-            let (written, mut synced, mut offset) = (random.below(400), 0, 0);
+            let written = random.below(400);
+            let mut synced = 0;
+            let mut offset = 0;
             for number in 0..written {
                 if appender.needs_checksum_before(request(number).len() as u64) {
                     appender.seal(place(offset)).unwrap();

@@ -328,7 +328,8 @@ impl Directory {
     pub fn set_aside(&self, now_s: u64) -> Result<PathBuf, DirectoryError> {
         let names = self.disk.names(&self.parent).map_err(failed("Cannot read", &self.parent))?;
         let base = self.path.file_name().map(|name| name.to_string_lossy().into_owned());
-        let (base, mut number) = (base.unwrap_or_default(), now_s);
+        let base = base.unwrap_or_default();
+        let mut number = now_s;
         while names.contains(&format!("{base}.kept-{number}")) {
             number += 1;
         }

@@ -207,7 +207,8 @@ impl Manifest {
 impl fmt::Display for Manifest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for piece in self.base.iter().chain(&self.history).chain(&self.increments) {
-            let (name, letter) = (quoted(&piece.name), piece.part.letter());
+            let name = quoted(&piece.name);
+            let letter = piece.part.letter();
             writeln!(f, "file {name} seq {} type {letter}", piece.seq)?;
         }
         Ok(())
@@ -239,7 +240,9 @@ fn piece(line: &[u8]) -> Result<ManifestEntry, ManifestFault> {
     if tokens.len() < 6 || tokens.len() % 2 != 0 {
         return Err(ManifestFault::Format);
     }
-    let (mut name, mut seq, mut part) = (None, None, None);
+    let mut name = None;
+    let mut seq = None;
+    let mut part = None;
     for pair in tokens.chunks_exact(2) {
         let [key, value] = pair else { return Err(ManifestFault::Format) };
         match &key.to_ascii_lowercase()[..] {

@@ -394,7 +394,8 @@ mod tests {
         *1\r\n$4\r\nEXEC\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n*3\r\n$3\r\nset\r\n$1\r\nq\r\n$1\r\n1\r\n";
 
     fn read(text: &[u8]) -> (Vec<Record>, u64, u64, Option<Corruption>) {
-        let (mut records, mut found) = (Records::new(text, 0), Vec::new());
+        let mut records = Records::new(text, 0);
+        let mut found = Vec::new();
         let damage = loop {
             match records.next_record() {
                 Ok(Some(record)) => found.push(record),
@@ -417,7 +418,7 @@ mod tests {
     #[test]
     fn valid_prefix_matches_redis_check_aof() {
         // The expected values are the `ok_up_to` of redis-check-aof 7.0.15.
-        let (.., valid_after_truncation) = (0, 145);
+        let valid_after_truncation = 145;
         let (_, valid, _, damage) = read(&REDIS_AOF.as_bytes()[..167]);
         assert_eq!(valid, valid_after_truncation);
         assert!(damage.unwrap().is_truncation());

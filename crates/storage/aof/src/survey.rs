@@ -42,11 +42,15 @@ pub fn survey(
     before: Option<(RunId, Offset)>,
 ) -> ScanResult {
     let mut records = Records::new(input, from);
-    let (mut requests, mut newer_at, mut histories) = (0, None, Vec::new());
-    let (mut first_s, mut follows_gap) = (None, false);
+    let mut requests = 0;
+    let mut newer_at = None;
+    let mut histories = Vec::new();
+    let mut first_s = None;
+    let mut follows_gap = false;
     let start = before.unwrap_or((RunId::zero(), Offset(0)));
     let damage = loop {
-        let (before, counted) = (records.valid_until(), records.place(Some(start)));
+        let before = records.valid_until();
+        let counted = records.place(Some(start));
         match records.next_record() {
             Ok(None) => break None,
             Ok(Some(Record::Request(arguments))) => requests += u64::from(!is_select(&arguments)),
@@ -110,7 +114,8 @@ fn is_select(arguments: &[Vec<u8>]) -> bool {
 /// Returns the length of the prefix of `input` that ends at the replication offset `end`, if there is one. `before` is the
 /// replication position at its start. O(bytes).
 pub fn length_at(input: impl BufRead, before: Option<(RunId, Offset)>, end: Offset) -> Option<u64> {
-    let (mut records, mut found) = (Records::new(input, 0), None);
+    let mut records = Records::new(input, 0);
+    let mut found = None;
     loop {
         let is_at_end = records.place(before).is_some_and(|(_, offset)| offset == end);
         if is_at_end && records.valid_until() == records.offset() {
@@ -134,9 +139,10 @@ pub fn length_at(input: impl BufRead, before: Option<(RunId, Offset)>, end: Offs
 /// Returns the length of the valid prefix of a file whose scan has stopped at `damage`, and whether that is a torn write.
 fn assess(records: Records<impl BufRead>, damage: &Corruption) -> (u64, bool) {
     let valid_until = records.valid_until();
-    let (has_checksums, synced) = (records.has_checksums(), records.synced());
-    let (verified_until, recoverable_until) =
-        (records.verified_until(), records.recoverable_until());
+    let has_checksums = records.has_checksums();
+    let synced = records.synced();
+    let verified_until = records.verified_until();
+    let recoverable_until = records.recoverable_until();
     let later = find_checksums(records.into_rest());
     let durable = synced.max(later.map_or(0, |later| later.synced));
     let by_power_cut = damage.is_truncation() || damage.is_gap();
@@ -171,7 +177,8 @@ fn find_checksums(mut rest: impl Read) -> Option<LaterChecksums> {
     /// An upper bound on the length of a checksum line.
     const LINE_BYTES: usize = 160;
     const MARK: &[u8] = b"\n#SUM:";
-    let (mut piece, mut found) = (b"\n".to_vec(), None::<LaterChecksums>);
+    let mut piece = b"\n".to_vec();
+    let mut found = None::<LaterChecksums>;
     loop {
         let taken = (&mut rest).take(PIECE_BYTES as u64).read_to_end(&mut piece);
         for at in memmem::find_iter(&piece, MARK) {
@@ -205,7 +212,8 @@ mod tests {
 
     /// Builds a file of `count` Redis requests followed by `more` requests with checksums, and corrupts byte `flipped`.
     fn file(count: usize, more: usize, flipped: usize) -> Vec<u8> {
-        let (disk, path) = (MemoryDisk::default(), Path::new("/d/a"));
+        let disk = MemoryDisk::default();
+        let path = Path::new("/d/a");
         let redis = REQUEST.repeat(count);
         let place = |bytes: usize| (RunId::zero(), Offset(bytes as u64));
         disk.put(path, &redis);

@@ -49,7 +49,8 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
 
 /// Returns a file as Redoubt writes it, with checksums, timestamps and a transaction.
 fn sample() -> Vec<u8> {
-    let (disk, path) = (MemoryDisk::default(), Path::new("/d/a"));
+    let disk = MemoryDisk::default();
+    let path = Path::new("/d/a");
     let mut appender = Appender::create(&disk, path).unwrap();
     for number in 0..6_u64 {
         let piece = format!(
@@ -77,8 +78,10 @@ fn check(bytes: &[u8], read: impl FnOnce(&[u8])) {
 
 #[test]
 fn corrupt_files_are_read_up_to_their_valid_prefix() {
-    let (sample, mut random) = (sample(), Random::from_seed(1));
-    let (mut whole, mut damaged) = (0, 0);
+    let sample = sample();
+    let mut random = Random::from_seed(1);
+    let mut whole = 0;
+    let mut damaged = 0;
     for _ in 0..mutations() {
         let mut bytes = sample.clone();
         mutate(&mut bytes, &mut random);
@@ -102,7 +105,8 @@ fn corrupt_files_are_read_up_to_their_valid_prefix() {
 fn damaged_manifests_are_read_or_refused() {
     let sample = "file appendonly.aof.2.base.rdb seq 2 type b\nfile \"a \\n\\x01\" seq 1 type h\n\
                   file appendonly.aof.2.incr.aof seq 2 type i\nfile b seq 3 type i more words\n";
-    let (mut random, mut read) = (Random::from_seed(2), 0);
+    let mut random = Random::from_seed(2);
+    let mut read = 0;
     for _ in 0..mutations() {
         let mut bytes = sample.as_bytes().to_vec();
         mutate(&mut bytes, &mut random);

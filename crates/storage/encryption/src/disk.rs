@@ -58,7 +58,8 @@ impl EncryptedDisk {
     pub fn reload(&self) -> Result<(), KeyFileError> {
         let Some(path) = &self.key_file else { return Ok(()) };
         let mut keyring = Keyring::load(path)?;
-        let (active, mut current) = (keyring.active_id(), self.keyring.lock());
+        let active = keyring.active_id();
+        let mut current = self.keyring.lock();
         keyring.retain_removed(&current);
         let previous = std::mem::replace(&mut *current, Arc::new(keyring));
         drop(current);
@@ -172,7 +173,8 @@ impl Disk for EncryptedDisk {
         if let Err(error) = self.reload() {
             tracing::warn!("{error}. Continuing with the keys that were read before");
         }
-        let (keyring, file) = (self.keyring(), self.inner.create(path)?);
+        let keyring = self.keyring();
+        let file = self.inner.create(path)?;
         let Some(key) = keyring.active() else { return Ok(file) };
         Ok(Box::new(Writer::create(file, key)?))
     }

@@ -90,7 +90,8 @@ impl Cipher {
         let (covered, tag) = header.split_last_chunk::<TAG_BYTES>().ok_or_else(damaged)?;
         let salt = covered.last_chunk::<SALT_BYTES>().ok_or_else(damaged)?;
         let cipher = Cipher::new(master.derive(salt).as_ref())?;
-        let (nonce, mut tag) = (Nonce::assume_unique_for_key([0; NONCE_LEN]), *tag);
+        let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+        let mut tag = *tag;
         cipher.key.open_in_place(nonce, Aad::from(covered), &mut tag).map_err(|_| damaged())?;
         Ok((cipher, id))
     }
@@ -107,7 +108,8 @@ impl Cipher {
         out.extend_from_slice(&nonce);
         let start = out.len();
         out.extend_from_slice(plaintext);
-        let (nonce, data) = (Nonce::assume_unique_for_key(nonce), out.split_at_mut(start).1);
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let data = out.split_at_mut(start).1;
         let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(context), data);
         out.extend_from_slice(tag.map_err(failure)?.as_ref());
         Ok(())

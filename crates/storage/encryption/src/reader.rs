@@ -60,7 +60,8 @@ impl<R: Read> Input<R> {
 
     /// Decrypts and consumes `frame` if it is complete and authentic. Returns whether it is.
     fn open(&mut self, frame: Frame, cipher: &Cipher, out: &mut Vec<u8>) -> io::Result<bool> {
-        let (context, len) = (frame.context(self.offset), frame.stored_bytes());
+        let context = frame.context(self.offset);
+        let len = frame.stored_bytes();
         let sealed = self.peek(len)?.get(FIELDS_BYTES..len);
         let is_authentic = sealed.is_some_and(|sealed| cipher.open(&context, sealed, out));
         if is_authentic {
@@ -71,7 +72,9 @@ impl<R: Read> Input<R> {
 
     /// Searches the rest of the file for evidence that the damaged frame at the current offset had been synced.
     fn was_durable(&mut self, cipher: &Cipher) -> io::Result<bool> {
-        let (damaged, mut failures, mut discarded) = (self.offset, 0, Vec::new());
+        let damaged = self.offset;
+        let mut failures = 0;
+        let mut discarded = Vec::new();
         while failures < FAILURES_MAX && !self.peek(1)?.is_empty() {
             match self.fields()? {
                 Some(frame) if self.open(frame, cipher, &mut discarded)? => {
@@ -123,7 +126,8 @@ impl<R: Read> Reader<R> {
         if self.cipher.is_none() {
             return stored_bytes;
         }
-        let (mut plaintext, mut valid) = (0, self.input.offset);
+        let mut plaintext = 0;
+        let mut valid = self.input.offset;
         while self.next_frame().is_ok() && !self.plaintext.is_empty() {
             plaintext += self.plaintext.len() as u64;
             valid = self.input.offset;
@@ -136,7 +140,8 @@ impl<R: Read> Reader<R> {
         self.plaintext.clear();
         self.returned = 0;
         let Some((cipher, _)) = &self.cipher else { return Ok(()) };
-        let (offset, input) = (self.input.offset, &mut self.input);
+        let offset = self.input.offset;
+        let input = &mut self.input;
         let is_authentic = match input.fields()? {
             Some(frame) => input.open(frame, cipher, &mut self.plaintext)?,
             None => false,

@@ -44,7 +44,8 @@ fn locate(position: u64) -> (u64, usize) {
 
 impl EncryptedScratch {
     pub(crate) fn new(file: Box<dyn Scratch>) -> io::Result<EncryptedScratch> {
-        let (cipher, [modified, cached]) = (Cipher::ephemeral()?, <[Block; 2]>::default());
+        let cipher = Cipher::ephemeral()?;
+        let [modified, cached] = <[Block; 2]>::default();
         Ok(EncryptedScratch {
             file,
             cipher,

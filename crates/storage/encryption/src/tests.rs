@@ -47,7 +47,8 @@ fn noise(random: &mut Random, len_max: u64) -> Vec<u8> {
 
 #[test]
 fn files_are_unreadable_without_their_key() {
-    let (memory, text) = (MemoryDisk::default(), b"secret".repeat(60_000));
+    let memory = MemoryDisk::default();
+    let text = b"secret".repeat(60_000);
     create(&memory, "ab").write_all(&text).unwrap();
     assert!(!memory.bytes(path()).unwrap().windows(6).any(|bytes| bytes == b"secret"));
     for digits in ["a", "ba", "-a"] {
@@ -89,8 +90,11 @@ fn a_changed_byte_is_corruption_unless_it_may_be_a_torn_write() {
 #[test]
 fn a_power_failure_loses_only_unsynced_data_and_the_file_can_be_continued() {
     for seed in 0..300 {
-        let (mut random, mut memory) = (Random::from_seed(seed), MemoryDisk::default());
-        let (mut file, mut model, mut synced) = (create(&memory, "a"), Vec::new(), 0);
+        let mut random = Random::from_seed(seed);
+        let mut memory = MemoryDisk::default();
+        let mut file = create(&memory, "a");
+        let mut model = Vec::new();
+        let mut synced = 0;
         for _ in 0..3 {
             for _ in 0..random.below(8) {
                 let piece = noise(&mut random, 200);
@@ -189,7 +193,9 @@ fn a_temporary_file_behaves_like_a_plain_one() {
             let piece = noise(&mut random, 20_000);
             file.write_all(&piece).and_then(|()| model.write_all(&piece)).unwrap();
         } else {
-            let (mut found, mut expected, len) = (Vec::new(), Vec::new(), random.below(20_000));
+            let mut found = Vec::new();
+            let mut expected = Vec::new();
+            let len = random.below(20_000);
             Read::take(&mut file, len).read_to_end(&mut found).unwrap();
             Read::take(&mut model, len).read_to_end(&mut expected).unwrap();
             assert!(found == expected);
@@ -210,7 +216,8 @@ fn a_temporary_file_contains_no_plaintext() {
 #[test]
 fn the_key_file_is_read_again_for_each_new_file() {
     let directory = tempfile::tempdir().unwrap();
-    let (key_file, data) = (directory.path().join("keys"), directory.path().join("data"));
+    let key_file = directory.path().join("keys");
+    let data = directory.path().join("data");
     std::fs::write(&key_file, keys("a")).unwrap();
     let disk = EncryptedDisk::with_key_file(Arc::new(SystemDisk), &key_file).unwrap();
     let id = |digits| Keyring::parse(&keys(digits), path()).unwrap().active_id();

@@ -173,10 +173,12 @@ mod tests {
     use structures::NewValue;
 
     fn change(keyspace: &Keyspace, random: &mut Random) {
-        let (key, db) =
-            (random.below(3_000).to_string(), DbId::client(u32::from(random.below(3) == 0)));
-        let (key, at) = (key.as_bytes(), (random.below(2) == 0).then_some(Millis(5)));
-        let (mut shard, hash) = (keyspace.lock(Keyspace::shard_of(key)), Keyspace::hash(key));
+        let key = random.below(3_000).to_string();
+        let db = DbId::client(u32::from(random.below(3) == 0));
+        let key = key.as_bytes();
+        let at = (random.below(2) == 0).then_some(Millis(5));
+        let mut shard = keyspace.lock(Keyspace::shard_of(key));
+        let hash = Keyspace::hash(key);
         match random.below(20) {
             0 => drop(shard.clear(db)),
             1 => shard.swap(DbId::ZERO, DbId::client(1), Millis(0)),
@@ -190,10 +192,12 @@ mod tests {
 
     #[test]
     fn the_census_equals_a_count_of_all_entries() {
-        let (keyspace, mut random) = (Keyspace::new(1), Random::from_seed(42));
+        let keyspace = Keyspace::new(1);
+        let mut random = Random::from_seed(42);
         for round in 0..100 {
             (0..round).for_each(|_| change(&keyspace, &mut random));
-            let (mut totals, mut shards) = (BTreeMap::<DbId, KeyCounts>::new(), Vec::new());
+            let mut totals = BTreeMap::<DbId, KeyCounts>::new();
+            let mut shards = Vec::new();
             keyspace.each_shard(|index, shard| {
                 for (db, entry) in shard.dbs().flat_map(|(n, db)| db.iter().map(move |e| (n, e))) {
                     totals.entry(db).or_default().keys += 1;

@@ -94,7 +94,8 @@ impl ColdValue {
             .inspect(|decoder| decoder.reading(values.len(), false));
         let mut order: Vec<usize> = (0..values.len()).collect();
         order.sort_unstable_by_key(|&at| values[at].stub.address);
-        let (runs, next) = (runs(values, &order), AtomicUsize::new(0));
+        let runs = runs(values, &order);
+        let next = AtomicUsize::new(0);
         let work = || {
             let mut results = Vec::new();
             while let Some(&run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -161,7 +162,8 @@ fn runs<'a>(values: &[ColdValue], mut order: &'a [usize]) -> Vec<&'a [usize]> {
     while let Some(&first) = order.first() {
         let first = values[first].stub.address;
         let continues = |pair: &&[usize]| {
-            let (before, next) = (values[pair[0]].stub.address, values[pair[1]].stub.address);
+            let before = values[pair[0]].stub.address;
+            let next = values[pair[1]].stub.address;
             next.file == first.file
                 && next.offset <= before.end() + GAP_BYTES_MAX
                 && next.end() <= first.offset + RUN_BYTES_MAX

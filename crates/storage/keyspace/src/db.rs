@@ -49,7 +49,8 @@ impl fmt::Debug for Db {
 
 impl Default for Db {
     fn default() -> Db {
-        let (slots, opaque) = (SlotKeys::default(), OpaqueCounts::default());
+        let slots = SlotKeys::default();
+        let opaque = OpaqueCounts::default();
         Db {
             table: Table::new(),
             volatile: 0,

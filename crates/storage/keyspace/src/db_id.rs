@@ -204,8 +204,10 @@ mod tests {
     #[test]
     fn the_meaning_of_a_number_depends_on_the_layout() {
         use DbKind::{Client, Internal, Staged};
-        let (standalone, huge) = (DbLayout::standalone(16), DbLayout::standalone(1 << 31));
-        let (one, several) = (DbLayout::cluster(1, 16), DbLayout::cluster(4, 16));
+        let standalone = DbLayout::standalone(16);
+        let huge = DbLayout::standalone(1 << 31);
+        let one = DbLayout::cluster(1, 16);
+        let several = DbLayout::cluster(4, 16);
         for (layout, number, kind) in [
             (standalone, 1, Some(Client)),
             (standalone, 16, None),

@@ -127,7 +127,8 @@ impl Shard {
                 observers.changed(db, None, Some(entry));
             }
             if !fields.is_empty() {
-                let (key, kind) = (entry.key(), Kind::of_tag(entry.tag()).0);
+                let key = entry.key();
+                let kind = Kind::of_tag(entry.tag()).0;
                 watchers.changed(db, key);
                 on_expired(ExpiredItem::Fields { key, kind, fields: &fields, emptied });
             }

@@ -174,7 +174,8 @@ mod tests {
     }
 
     fn observed() -> (Keyspace, Arc<Journal>, u16) {
-        let (keyspace, index) = (Keyspace::new(1), Keyspace::shard_of(TAG.as_bytes()));
+        let keyspace = Keyspace::new(1);
+        let index = Keyspace::shard_of(TAG.as_bytes());
         put(&mut keyspace.lock(index), "a", 1);
         let journal = Arc::new(Journal(Mutex::new(Rank::Leaf, Vec::new())));
         keyspace.add_observer(&(Arc::clone(&journal) as Arc<dyn KeyObserver>));
@@ -185,7 +186,8 @@ mod tests {
     #[test]
     fn every_kind_of_change_is_reported() {
         let (keyspace, journal, index) = observed();
-        let (mut shard, (hash, key)) = (keyspace.lock(index), named("a"));
+        let mut shard = keyspace.lock(index);
+        let (hash, key) = named("a");
         put(&mut shard, "a", 2);
         assert_eq!(journal.take(), "-0:a=1 +0:a=2");
         shard.change(DbId::ZERO, hash, &key).unwrap().set_value(NewValue::Int(3));
@@ -209,7 +211,8 @@ mod tests {
     #[test]
     fn speculative_changes_are_reported_only_when_committed() {
         let (keyspace, journal, index) = observed();
-        let (mut shard, (hash, key)) = (keyspace.lock(index), named("c"));
+        let mut shard = keyspace.lock(index);
+        let (hash, key) = named("c");
         let speculate = |shard: &mut Shard| {
             shard.start_undo_log();
             for (name, value) in [("a", 2), ("b", 3), ("a", 4), ("c", 5)] {
@@ -228,7 +231,8 @@ mod tests {
     #[test]
     fn a_journaled_value_is_reported_before_its_first_edit() {
         let (keyspace, journal, index) = observed();
-        let (mut shard, (hash, key)) = (keyspace.lock(index), named("long"));
+        let mut shard = keyspace.lock(index);
+        let (hash, key) = named("long");
         let text = Object::Text(vec![0; 20_000].into());
         shard.insert(DbId::ZERO, hash, Entry::new(&key, NewValue::Boxed(text), None));
         journal.take();

@@ -240,7 +240,8 @@ impl Shard {
         if !self.observers.is_empty() {
             self.observers.changed(db, self.find_raw(db, hash, entry.key()), Some(&entry));
         }
-        let (after, database) = (entry.expire_at(), self.dbs.get_or_make(db));
+        let after = entry.expire_at();
+        let database = self.dbs.get_or_make(db);
         if let ValueRef::Boxed(object) = entry.value() {
             if let Some(collection) = object.fragmented() {
                 collection.sinks().moved(entry.key());
@@ -249,7 +250,8 @@ impl Shard {
         }
         database.expiries.note(hash, None, next_field_expiry(&entry));
         database.stubs.add(&entry);
-        let (slots, has_slot_index) = (&mut database.slots, self.has_slot_index);
+        let slots = &mut database.slots;
+        let has_slot_index = self.has_slot_index;
         let old = database.table.insert_with(hash, entry, &KeyHash, |key| {
             if has_slot_index {
                 slots.add(hash, key);

@@ -175,7 +175,8 @@ fn crc16_without_brace(key: &[u8]) -> Option<u16> {
     const ONES: u64 = u64::from_ne_bytes([1; STEP]);
     const BRACES: u64 = u64::from_ne_bytes([b'{'; STEP]);
     let (steps, rest) = key.as_chunks::<STEP>();
-    let (mut register, mut found) = (0, 0);
+    let mut register = 0;
+    let mut found = 0;
     for step in steps {
         // A zero byte sets its high bit by borrowing. False positives occur only above a zero byte.
         let others = u64::from_ne_bytes(*step) ^ BRACES;

@@ -31,7 +31,8 @@ impl SlotKeys {
     /// Removes `key`, which has been or is about to be removed from `table`.
     pub(crate) fn remove(&mut self, table: &Table<Object>, key: &[u8]) {
         let Some(slots) = &mut self.0 else { return };
-        let (hash, slot) = (KeyHash::of(key), Slot::of(key));
+        let hash = KeyHash::of(key);
+        let slot = Slot::of(key);
         let mut is_shared = false;
         table.each_like(hash, |entry| {
             let other = entry.key();
@@ -88,7 +89,8 @@ mod tests {
 
     /// Returns the keys of each non-empty slot in database 0, according to the index and according to the entries.
     fn known_and_there(keyspace: &Keyspace) -> [BTreeMap<u16, BTreeSet<Box<[u8]>>>; 2] {
-        let (mut known, mut there) = (BTreeMap::new(), BTreeMap::<u16, BTreeSet<_>>::new());
+        let mut known = BTreeMap::new();
+        let mut there = BTreeMap::<u16, BTreeSet<_>>::new();
         for slot in (0..SLOT_COUNT).map(Slot) {
             let shard = keyspace.lock(slot.shard());
             let keys = shard.keys_in_slot(DbId::ZERO, slot, usize::MAX);

@@ -142,7 +142,8 @@ impl SnapshotScan {
 
     /// Saves `entry`, or starts its record if it is a large collection.
     pub(crate) fn save(&self, db: DbId, entry: &mut Entry, visitor: Visitor) {
-        let (mut bytes, mut outline) = (entry.allocated_bytes(), None);
+        let mut bytes = entry.allocated_bytes();
+        let mut outline = None;
         if let ValueRef::Boxed(object) = entry.value() {
             let large = object.is_large();
             outline = object.fragmented().filter(|_| large).map(Fragmented::outline);

@@ -163,7 +163,8 @@ impl UndoLog {
     }
 
     fn log_in_place(&mut self, db: DbId, hash: u64, entry: &Entry) {
-        let (key, expire_at) = (entry.key(), entry.expire_at());
+        let key = entry.key();
+        let expire_at = entry.expire_at();
         let is_reported = !self.observers.is_empty()
             && !self.before.iter().any(|record| record.is_of(db, hash, key));
         if is_reported {
@@ -279,7 +280,8 @@ impl Shard {
         // The first record of each key holds its original state.
         let mut notified = AHashSet::new();
         for before in records {
-            let (db, key) = (before.db, before.key());
+            let db = before.db;
+            let key = before.key();
             if records.len() > 1 && !notified.insert((db, key)) {
                 continue;
             }

@@ -7,7 +7,8 @@ use std::thread;
 #[test]
 fn exclusive_access_excludes_all_readers() {
     let global_lock = GlobalLock::new(3);
-    let (inside, seen) = (AtomicU64::new(0), AtomicU64::new(0));
+    let inside = AtomicU64::new(0);
+    let seen = AtomicU64::new(0);
     thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {

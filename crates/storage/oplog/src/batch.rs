@@ -265,7 +265,8 @@ mod tests {
     #[test]
     fn encodes_in_replication_stream_format() {
         let select = "*2\r\n$6\r\nSELECT\r\n$2\r\n11\r\n";
-        let (multi, exec) = ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n");
+        let multi = "*1\r\n$5\r\nMULTI\r\n";
+        let exec = "*1\r\n$4\r\nEXEC\r\n";
         let rows: &[(&[Command<'_>], Framing, String)] = &[
             (&[], Framing::Transaction, String::new()),
             (&[(Some(0), SET)], Framing::Plain, SET_BYTES.into()),

@@ -73,7 +73,8 @@ impl Reader {
     /// # Errors
     /// Same as for `read`.
     pub fn read_for_file(&mut self, max: usize, out: &mut Vec<u8>) -> Result<bool, ReadError> {
-        let (end, mut has_diverged) = (self.position().0.saturating_add(max as u64), false);
+        let end = self.position().0.saturating_add(max as u64);
+        let mut has_diverged = false;
         while self.position().0 < end {
             let position = self.position().0;
             let log = Arc::clone(&self.log);

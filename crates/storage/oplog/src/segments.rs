@@ -211,7 +211,8 @@ mod tests {
         let size = SEGMENT_BYTES as u64;
         let stream: Vec<u8> = (0..=252).cycle().take(4 * SEGMENT_BYTES + 100).collect();
         let held = |from: usize, change: Option<usize>, pieces: usize| {
-            let (mut stream, mut segments) = (stream.clone(), Segments::new(from as u64));
+            let mut stream = stream.clone();
+            let mut segments = Segments::new(from as u64);
             if let Some(at) = change {
                 stream[at] ^= 1;
             }
@@ -222,7 +223,8 @@ mod tests {
             segments.trim(3 * size);
             segments
         };
-        let (whole, late) = (held(0, None, 1 << 20), held(SEGMENT_BYTES - 1, None, 70_001));
+        let whole = held(0, None, 1 << 20);
+        let late = held(SEGMENT_BYTES - 1, None, 70_001);
         assert_eq!((whole.summed_from(), late.summed_from()), (0, size));
         for to in [size, 2 * size, 3 * size + 5, 4 * size, 4 * size + 100] {
             let sum = whole.sum(size, to);

@@ -212,7 +212,8 @@ mod tests {
             save_on(&disk, dir, b"old", false).unwrap();
             disk
         };
-        let (disk, before) = (saved(), saved().calls());
+        let disk = saved();
+        let before = saved().calls();
         save_on(&disk, dir, b"new", false).unwrap();
         let calls = disk.calls() - before;
         assert!(calls >= 5, "{calls}");

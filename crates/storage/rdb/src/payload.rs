@@ -41,7 +41,8 @@ pub fn dump(encoder: &mut Encoder, value: SavedValue<'_>) -> Vec<u8> {
 
 /// Returns the payload of the function libraries with the given source code.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    let (mut encoder, mut out) = (Encoder::new(true), Vec::new());
+    let mut encoder = Encoder::new(true);
+    let mut out = Vec::new();
     for code in codes {
         out.push(opcode::FUNCTION);
         encoder.push_bytes(&mut out, code);

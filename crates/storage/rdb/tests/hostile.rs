@@ -88,7 +88,8 @@ fn corrupt_snapshots_neither_panic_nor_overallocate() {
     result.unwrap();
     assert!(whole > 55, "{whole} items");
     let mut random = Random::from_seed(2);
-    let (mut refused, mut partly) = (0, 0);
+    let mut refused = 0;
+    let mut partly = 0;
     let rounds = times(MUTATIONS);
     for _ in 0..rounds {
         let mut bytes = sample.clone();

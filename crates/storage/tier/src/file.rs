@@ -56,11 +56,14 @@ impl Address {
 
     /// Decodes an address.
     pub fn from_bytes(bytes: [u8; Address::BYTES]) -> Address {
-        let (mut file, mut len, mut offset) = ([0; 4], [0; 4], [0; 8]);
+        let mut file = [0; 4];
+        let mut len = [0; 4];
+        let mut offset = [0; 8];
         file.copy_from_slice(&bytes[..4]);
         len.copy_from_slice(&bytes[4..8]);
         offset[..6].copy_from_slice(&bytes[8..]);
-        let (file, len) = (u32::from_le_bytes(file), u32::from_le_bytes(len));
+        let file = u32::from_le_bytes(file);
+        let len = u32::from_le_bytes(len);
         Address { file, offset: u64::from_le_bytes(offset), len }
     }
 
@@ -222,7 +225,8 @@ impl TierFile {
         unwritten[..len].copy_from_slice(&buffered[..len]);
         drop(buffer);
         if !written.is_empty() {
-            let (stats, began_us) = (&self.owner.stats, base::clock::monotonic_us());
+            let stats = &self.owner.stats;
+            let began_us = base::clock::monotonic_us();
             self.blocks.read_blocks(start, written)?;
             stats.reads.fetch_add(1, Relaxed);
             stats.read_us.fetch_add(base::clock::monotonic_us().saturating_sub(began_us), Relaxed);

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_truncation_is_detected() {
-        let (record, mut bytes) = (Record { key: b"key", value: b"some value" }, Vec::new());
+        let record = Record { key: b"key", value: b"some value" };
+        let mut bytes = Vec::new();
         record.encode(record.encoded_len().unwrap(), &mut bytes);
         assert_eq!(Record::parse(&bytes), Some(record));
         for bit in 0..bytes.len() * 8 {

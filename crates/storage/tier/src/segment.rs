@@ -75,7 +75,8 @@ impl Segments {
     }
 
     fn cache(&self, contents: &Arc<Vec<u8>>) {
-        let (bytes_max, mut cache) = (self.cache_bytes_max.load(Relaxed), self.cache.lock());
+        let bytes_max = self.cache_bytes_max.load(Relaxed);
+        let mut cache = self.cache.lock();
         if contents.len() <= bytes_max {
             cache.bytes += contents.len();
             cache.contents.push_back(Arc::clone(contents));

@@ -71,7 +71,8 @@ impl Model {
 }
 
 fn random_value(random: &mut Random, len_max: u64) -> Vec<u8> {
-    let (len, start) = (random.below(len_max), random.next_u64());
+    let len = random.below(len_max);
+    let start = random.next_u64();
     // Zero bytes resemble padding.
     (0..len).map(|at| (start.wrapping_mul(at / 5) >> 7).to_le_bytes()[0]).collect()
 }
@@ -79,7 +80,8 @@ fn random_value(random: &mut Random, len_max: u64) -> Vec<u8> {
 #[test]
 fn records_survive_disk_errors_and_compaction_within_the_limit() {
     for seed in 0..6 {
-        let (mut random, disk) = (Random::from_seed(seed), MemoryDisk::default());
+        let mut random = Random::from_seed(seed);
+        let disk = MemoryDisk::default();
         let mut model = Model::new(Arc::new(disk.clone()), Path::new("."), LIMIT_BYTES);
         for _ in 0..3000 {
             let key = random.below(900).to_string().into_bytes();
@@ -97,7 +99,8 @@ fn records_survive_disk_errors_and_compaction_within_the_limit() {
         }
         disk.set_fault(None);
         model.values.keys().for_each(|key| model.check(key).unwrap());
-        let (stats, addresses) = (model.store.stats(), model.values.values());
+        let stats = model.store.stats();
+        let addresses = model.values.values();
         let live: u64 = addresses.map(|(address, _)| u64::from(address.len)).sum();
         assert_eq!(stats.live_bytes.load(Relaxed), live);
         assert!(stats.compacted_bytes.load(Relaxed) > 0 && stats.write_errors.load(Relaxed) > 0);
@@ -112,7 +115,8 @@ fn records_survive_disk_errors_and_compaction_within_the_limit() {
 
 #[test]
 fn compaction_empties_host_files_with_records_of_any_size() {
-    let (directory, mut random) = (tempfile::tempdir().unwrap(), Random::from_seed(1));
+    let directory = tempfile::tempdir().unwrap();
+    let mut random = Random::from_seed(1);
     let mut model = Model::new(Arc::new(SystemDisk), directory.path(), 64 << 20);
     for number in 0..300 {
         let value = random_value(&mut random, if number % 10 == 0 { 900_000 } else { 9000 });

@@ -163,7 +163,8 @@ mod tests {
         let key = |name: &[u8], value: &[u8]| {
             ValueDigest::of_key(name, Kind::String).part(value).finish(false)
         };
-        let (mut forth, mut back) = (KeysDigest::default(), KeysDigest::default());
+        let mut forth = KeysDigest::default();
+        let mut back = KeysDigest::default();
         forth.add(key(b"a", b"1"));
         forth.add(key(b"b", b"2"));
         back.add(key(b"b", b"2"));
@@ -184,7 +185,8 @@ mod tests {
         // SET foo bar; DEBUG DIGEST-VALUE foo; DEBUG DIGEST; in db 3 SET n 42 EX 10000; DEBUG DIGEST.
         let value = ValueDigest::new(Kind::String).part(b"bar").finish(false);
         assert_eq!(value.to_string(), "68467c70ae30376e7ce005bcc8827f5ba7fd67dc");
-        let (mut first, mut third) = (KeysDigest::default(), KeysDigest::default());
+        let mut first = KeysDigest::default();
+        let mut third = KeysDigest::default();
         first.add(ValueDigest::of_key(b"foo", Kind::String).part(b"bar").finish(false));
         third.add(ValueDigest::of_key(b"n", Kind::String).part(b"42").finish(true));
         let mut dataset = DatasetDigest::default();

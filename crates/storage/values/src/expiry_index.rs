@@ -195,7 +195,8 @@ impl ExpiryIndex {
 
     #[inline(never)]
     fn resize(&mut self, table: &impl ExpiringTable) {
-        let (before, after) = (self.buckets, table.buckets().max(1));
+        let before = self.buckets;
+        let after = table.buckets().max(1);
         if self.root != NEVER {
             if self.capacity() < after {
                 self.reallocate(after);

@@ -36,7 +36,8 @@ impl ModuleTypeId {
     pub const fn new(name: &str, version: u16) -> ModuleTypeId {
         assert!(name.len() == NAME_LEN, "a module type name has 9 characters");
         assert!(version < 1 << VERSION_BITS, "an encoding version is at most 1023");
-        let (mut id, mut at) = (0, 0);
+        let mut id = 0;
+        let mut at = 0;
         while at < NAME_LEN {
             let mut letter = 0;
             while ALPHABET[letter] != name.as_bytes()[at] {

@@ -274,7 +274,8 @@ impl Fragmented for Fields {
 impl Drop for Fields {
     fn drop(&mut self) {
         if !self.sinks.is_empty() {
-            let (table, bytes) = (std::mem::take(&mut self.table), self.bytes);
+            let table = std::mem::take(&mut self.table);
+            let bytes = self.bytes;
             let expiries = std::mem::take(&mut self.expiries);
             self.sinks.transfer(|sinks| {
                 let mut rest = Fields::default();

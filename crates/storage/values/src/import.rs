@@ -57,7 +57,8 @@ const GROWTH_MAX: usize = 4;
 /// are ignored. If several entries have the same ID, the first is used. Returns `None` if an entry is incomplete or the
 /// stream would be much larger than the blocks. O(n) in the number of entries, or O(n log n) if they are out of order.
 pub fn reordered<'a>(blocks: impl IntoIterator<Item = (StreamId, &'a [u8])>) -> Option<Stream> {
-    let (mut entries, mut bytes_max) = (Vec::new(), BLOCKS.block_bytes);
+    let mut entries = Vec::new();
+    let mut bytes_max = BLOCKS.block_bytes;
     let mut packs = Vec::new();
     for (first, bytes) in blocks {
         bytes_max = bytes_max.saturating_add(bytes.len().saturating_mul(GROWTH_MAX));
@@ -115,10 +116,8 @@ mod tests {
 
     #[test]
     fn only_listpacks_of_unique_elements_within_the_limits_are_packed() {
-        let (hash, set) = (
-            HashLimits { entries: 2, value: 4 },
-            SetLimits { intset_entries: 2, listpack_entries: 3, listpack_value: 4 },
-        );
+        let hash = HashLimits { entries: 2, value: 4 };
+        let set = SetLimits { intset_entries: 2, listpack_entries: 3, listpack_value: 4 };
         for (words, is_hash, is_set) in [
             (&["a", "1", "b", "1"][..], true, false),
             (&["a", "1", "a", "2"], false, false),
@@ -187,7 +186,8 @@ mod tests {
     #[test]
     fn a_stream_is_rebuilt_from_unordered_blocks() {
         let id = |seq| StreamId::new(5, seq);
-        let (later, earlier) = (block("f", &[6, 5, 9]), block("f", &[0, 3, 6]));
+        let later = block("f", &[6, 5, 9]);
+        let earlier = block("f", &[0, 3, 6]);
         let blocks = [(id(0), &later[..]), (id(0), &earlier[..])];
         let stream = reordered(blocks).expect("the entries are complete");
         let found: Vec<_> = stream.range(StreamId::MIN, StreamId::MAX).map(|one| one.id).collect();

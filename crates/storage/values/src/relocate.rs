@@ -93,8 +93,11 @@ mod tests {
     fn relocation_preserves_values() {
         for elements in [1, 64, 1_000_000] {
             for mut value in values() {
-                let (copy, bytes) = (value.clone(), value.heap_bytes());
-                let (mut mover, mut reached, mut steps) = (Mover::of_all(), 0, 0);
+                let copy = value.clone();
+                let bytes = value.heap_bytes();
+                let mut mover = Mover::of_all();
+                let mut reached = 0;
+                let mut steps = 0;
                 loop {
                     reached = value.relocate(reached, elements, &mut mover);
                     steps += 1;

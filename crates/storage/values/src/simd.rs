@@ -155,7 +155,8 @@ fn histogram<S: Simd>(simd: S, values: &[u8]) -> [u32; 64] {
     let mut counts = [0; 64];
     let (vectors, tail) = values.as_chunks::<64>();
     for block in vectors.chunks(BLOCK) {
-        let (mut least, mut most) = (u8x64::splat(simd, 63), u8x64::splat(simd, 0));
+        let mut least = u8x64::splat(simd, 63);
+        let mut most = u8x64::splat(simd, 0);
         for vector in block {
             let vector = u8x64::from_slice(simd, vector);
             (least, most) = (least.min(vector), most.max(vector));

@@ -51,7 +51,8 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     ensure(!selected.is_empty(), || format!("--only {} matches no workload", with.only))?;
     server::raise_file_limit()?;
     let has_baseline = with.labels().contains(&BASELINE_LABEL);
-    let (mut rows, mut rates) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut rates = String::new();
     for (name, case) in selected {
         let samples = measure_case(with, case).during(|| name.clone())?;
         let each = |server: usize, metric: fn(&Sample) -> f64| -> Vec<f64> {

@@ -35,7 +35,8 @@ struct Route {
 
 /// Runs the benchmark, checks the targets and returns the report.
 pub(crate) fn measure(context: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let (buses, endpoints) = (ports::free(SHARDS)?, ports::free(SHARDS)?);
+    let buses = ports::free(SHARDS)?;
+    let endpoints = ports::free(SHARDS)?;
     let in_cluster = |shard| {
         let endpoint = format!("endpoint-port {}", endpoints + shard);
         [&cluster_settings(buses + shard)[..], &[endpoint]].concat()
@@ -91,7 +92,8 @@ fn start_shards(
 
 /// Starts twemproxy in front of `servers`. Returns it and its port.
 fn start_proxy(context: &BenchContext<'_>, servers: &[Node]) -> Outcome<(Process, u16)> {
-    let (port, file) = (ports::free(2)?, context.directory.join("twemproxy.yml"));
+    let port = ports::free(2)?;
+    let file = context.directory.join("twemproxy.yml");
     let mut text = format!("shards:\n  listen: 127.0.0.1:{port}\n  redis: true\n  servers:\n");
     for server in servers {
         let _ = writeln!(text, "    - 127.0.0.1:{}:1", server.port);
@@ -108,7 +110,8 @@ fn start_proxy(context: &BenchContext<'_>, servers: &[Node]) -> Outcome<(Process
 /// Returns the CPU time per `command` in microseconds.
 fn cost_us(context: &BenchContext<'_>, route: &Route, command: &str) -> Outcome<f64> {
     let used_us = || route.processes.iter().map(|&id| process_cpu_us(id)).sum::<Outcome<u64>>();
-    let (requests, keys) = (context.plan.window_ms * REQUESTS_PER_MS, context.plan.keys);
+    let requests = context.plan.window_ms * REQUESTS_PER_MS;
+    let keys = context.plan.keys;
     let options = format!(
         "-q -d 64 -c {CONNECTIONS} -P {PIPELINE} -n {requests} -r {keys} -t {command} {}",
         route.options

@@ -43,8 +43,9 @@ fn trace(has_scans: bool, seed: u64) -> Vec<Access> {
         *sum += f64::from(rank).powf(-EXPONENT);
         Some(*sum)
     });
-    let (weights, mut random, mut trace): (Vec<f64>, _, _) =
-        (weights.collect(), Random::from_seed(seed), Vec::new());
+    let weights: Vec<f64> = weights.collect();
+    let mut random = Random::from_seed(seed);
+    let mut trace = Vec::new();
     for read in 0..READS {
         if has_scans && read > 0 && read % SCAN_INTERVAL == 0 {
             trace.extend((0..SCAN_KEYS).map(|key| (1_000_000 + read + key, false)));
@@ -62,10 +63,12 @@ fn trace(has_scans: bool, seed: u64) -> Vec<Access> {
 fn replay(program: &Program, policy: &str, directory: &Path, trace: &[Access]) -> Outcome<f64> {
     let settings = [MAXMEMORY.to_owned(), format!("maxmemory-policy {policy}")];
     let node = Node::server(program, directory, ports::free(1)?, &settings)?;
-    let (mut wire, began) = (node.wire()?, clock::monotonic());
+    let mut wire = node.wire()?;
+    let began = clock::monotonic();
     let len = |key: u64| VALUE_BYTES.start + key * 7919 % (VALUE_BYTES.end - VALUE_BYTES.start);
     let value = |key: u64| "v".repeat(usize::try_from(len(key)).unwrap_or(0));
-    let (mut hits, mut reads) = (0_u32, 0_u32);
+    let mut hits = 0_u32;
+    let mut reads = 0_u32;
     for (number, batch) in trace.chunks(DEPTH).enumerate() {
         let due_ms = DURATION_MS * (number * DEPTH) as u64 / trace.len() as u64;
         wait::pause(Duration::from_millis(

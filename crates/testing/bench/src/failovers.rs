@@ -38,7 +38,9 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
                 gaps.push(gap);
             }
             gaps.sort_by(f64::total_cmp);
-            let (least, middle, most) = (gaps[0], median(&gaps), gaps[gaps.len() - 1]);
+            let least = gaps[0];
+            let middle = median(&gaps);
+            let most = gaps[gaps.len() - 1];
             cells.push(format!("{middle:.0} ({least:.0} to {most:.0})"));
             if number == REDOUBT {
                 check_target(
@@ -56,7 +58,8 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
 
 /// Sends `signal` to the primary of a shard, and returns the milliseconds until the shard accepts a write.
 fn one(nodes: &mut [Node], shard: usize, signal: Signal) -> Outcome<f64> {
-    let (first, second) = (shard, shard + SHARDS);
+    let first = shard;
+    let second = shard + SHARDS;
     let is_first_primary = nodes[first].info("replication", "role") == "master";
     let (old, next) = if is_first_primary { (first, second) } else { (second, first) };
     let key = format!("{{{}}}", SLOTS[shard].2);

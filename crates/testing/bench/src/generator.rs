@@ -243,7 +243,8 @@ impl Generator {
         let start = clock::monotonic_us();
         let due = |number: u64| start + number * 1_000_000 / rate.max(1);
         let mut free: Vec<usize> = (0..self.connections.count()).collect();
-        let (mut sent, mut answered) = (0, 0);
+        let mut sent = 0;
+        let mut answered = 0;
         while answered < sent || sends_more(sent) {
             while sends_more(sent) && due(sent) <= clock::monotonic_us() {
                 let Some(at) = free.pop() else { break };
@@ -341,7 +342,8 @@ pub fn fill(port: u16, data: Data, keys: u64) -> Outcome {
 pub fn fill_with(port: u16, template: &Template, count: u64) -> Outcome {
     let mut connections = Connections::new()?;
     connections.open(0, connect(port, None)?, (Vec::new(), 0), false)?;
-    let (mut batch, mut next) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut next = 0;
     while next < count {
         batch.clear();
         let end = count.min(next + FILL_BATCH);

@@ -81,7 +81,8 @@ fn times(
             setup.chunks(1_000).try_for_each(|chunk| wire.pipeline(chunk).map(drop))?;
             changes = wire.info("persistence", "rdb_changes_since_last_save")?;
         }
-        let (request, before_ns) = (requests(line, size), server.cpu_ns()?);
+        let request = requests(line, size);
+        let before_ns = server.cpu_ns()?;
         wire.pipeline(&request)?;
         // The kernel accounts for a thread's time when the thread stops running.
         wire.ok(&["PING"])?;

@@ -65,7 +65,8 @@ pub fn task(subject: &Subject, options: &CountOptions) -> Outcome {
     if options.check {
         return check(&program);
     }
-    let (counts, clustered) = (count(&program, false)?, count(&program, true)?);
+    let counts = count(&program, false)?;
+    let clustered = count(&program, true)?;
     if options.write_reference {
         let mut text = "# Instructions of an operation (crates/testing/bench/src/instructions.rs).\n\
                         # `cargo xtask bench --instructions --write-reference` writes this file; it \

@@ -105,7 +105,8 @@ impl Cluster {
             run::output(create.args(["--cluster-replicas", "1", "--cluster-yes"]))?;
             shards::agree(&cluster.nodes)
         })?;
-        let (port, keys) = (self.nodes[0].port.to_string(), with.plan.keys.to_string());
+        let port = self.nodes[0].port.to_string();
+        let keys = with.plan.keys.to_string();
         let fill = ["benchmark", "--cluster", "-p", &port, "-t", "set", "-n", &keys, "-r", &keys];
         let clients = with.shards.to_string();
         run::output(with.programs[REDOUBT].1.command().args(fill).args(["-c", &clients]))?;
@@ -170,7 +171,8 @@ impl Cluster {
             ensure(matches!(output.status.code(), Some(0 | 1)), || format!("{output:?}"))
         })?;
         self.time("`redoubt backup run --once`, s", |cluster| {
-            let (mut backup, store) = (cluster.program.command(), cluster.directory.join("backup"));
+            let mut backup = cluster.program.command();
+            let store = cluster.directory.join("backup");
             run::output(backup.args(["backup", "run"]).arg(store).args([&first, "--once"]))
                 .map(drop)
         })?;
@@ -182,7 +184,8 @@ impl Cluster {
 
     /// Kills `count` primaries, and records the time until every shard accepts a write.
     fn kill_primaries(&mut self, count: usize) -> Outcome {
-        let (mut victims, mut writers) = (Vec::new(), Vec::<(Wire, String)>::new());
+        let mut victims = Vec::new();
+        let mut writers = Vec::<(Wire, String)>::new();
         for replica in &self.nodes {
             let Ok(port) = replica.info("replication", "master_port").parse::<u16>() else {
                 continue;

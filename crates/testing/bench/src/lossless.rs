@@ -149,7 +149,8 @@ fn judge(samples: &Samples, verdicts: &mut Verdicts) {
     let name = format!("lossless: latency of 1 connection vs WAITAOF is {latency:.2},");
     check_target(verdicts, &name, latency, LATENCY_TARGET);
     for (index, base, target) in TARGETS {
-        let (found, label) = (ratio(index, base, Sample::rate), DEPLOYMENTS[base as usize].1);
+        let found = ratio(index, base, Sample::rate);
+        let label = DEPLOYMENTS[base as usize].1;
         let name = format!("lossless: {} vs {label} is {found:.2}", load_name(index));
         let outcome = ensure(found >= target, || "too slow".to_owned());
         verdicts.outcome(&format!("{name}, at least {target}"), outcome);
@@ -206,8 +207,8 @@ impl Group {
 
 impl Etcd {
     fn start(directory: &Path) -> Outcome<Etcd> {
-        let (server, generator) =
-            (kubernetes::find()?.kubernetes.join("etcd"), lossless::etcd_generator()?);
+        let server = kubernetes::find()?.kubernetes.join("etcd");
+        let generator = lossless::etcd_generator()?;
         let first = ports::free(6)?;
         let url = |offset: u16| format!("http://127.0.0.1:{}", first + offset);
         let cluster =

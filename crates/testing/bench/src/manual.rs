@@ -114,7 +114,8 @@ pub(crate) fn task(subject: &Program, size: &Size, only: &str) -> Outcome {
     let sources = select(only)?;
     let is_published = *size == Size::default();
     let root = if is_published { workspace::root() } else { copy_pages()? };
-    let (mut verdicts, mut failed) = (Verdicts::default(), Vec::new());
+    let mut verdicts = Verdicts::default();
+    let mut failed = Vec::new();
     for (index, source) in sources.iter().enumerate() {
         let remaining = sources[index..].iter().map(|source| source.name());
         let remaining: Vec<_> = failed.iter().copied().chain(remaining).collect();

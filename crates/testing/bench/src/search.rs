@@ -120,7 +120,8 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
             let ratio = baseline.map_or(result, |(_, other)| result / other);
             let mut cells = vec![format!("{result:.precision$}")];
             cells.extend(baseline.map(|(_, other)| format!("{other:.precision$} | {ratio:.2}")));
-            let (label, row) = (baseline.map(|(label, _)| label), table_row(&name, cells));
+            let label = baseline.map(|(label, _)| label);
+            let row = table_row(&name, cells);
             if let Some((_, table)) = tables.iter_mut().find(|table| table.0 == label) {
                 table.push_str(&row);
             } else {
@@ -269,7 +270,8 @@ impl Subject {
     /// Repeats `commands` for one round, and returns the server's CPU time per command in microseconds.
     fn cpu_us(&mut self, commands: &[Command]) -> Outcome<f64> {
         let before = self.server.process_cpu_us()?;
-        let (mut sent, mut cpu_us) = (0, 0);
+        let mut sent = 0;
+        let mut cpu_us = 0;
         while cpu_us < ROUND_US {
             self.send(commands)?;
             sent += commands.len() as u64;

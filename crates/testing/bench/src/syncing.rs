@@ -95,7 +95,8 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
     let rates = results.iter().map(|of| format!("{:.0}", median(&of.caught_up)));
     text += &table_row("Catch-up rate, MB per second", rates);
     let fastest_s = results[1..].iter().map(|of| median(&of.sync_s)).fold(f64::NAN, f64::min);
-    let (ratio, lag_ms) = (median(&results[REDOUBT].sync_s) / fastest_s, results[REDOUBT].lag(99));
+    let ratio = median(&results[REDOUBT].sync_s) / fastest_s;
+    let lag_ms = results[REDOUBT].lag(99);
     check_target(verdicts, "syncing: full sync time vs the fastest peer,", ratio, SYNC_TARGET);
     check_target(verdicts, "syncing: p99 replication lag in ms,", lag_ms, LAG_TARGET_MS);
     Ok(text)
@@ -140,7 +141,8 @@ fn catch_up(primary: &Node, replica: &mut Node, load: &Load, plan: Plan) -> Outc
         .and_then(|mut generator| generator.run(plan.window_ms.min(STILL_MS_MAX)));
     signal(replica, Signal::CONT);
     written?;
-    let (begun, end) = (clock::monotonic_us(), offset(primary, "master_repl_offset"));
+    let begun = clock::monotonic_us();
+    let end = offset(primary, "master_repl_offset");
     wait::closely("the replica to catch up", LIMIT_MS, || {
         (offset(replica, "slave_repl_offset") >= end).then_some(())
     })?;
@@ -150,7 +152,8 @@ fn catch_up(primary: &Node, replica: &mut Node, load: &Load, plan: Plan) -> Outc
 /// Writes numbers to the primary and measures the time until each is visible on the replica.
 fn probe(primary: &Node, replica: &Node, plan: Plan, results: &mut Measurements) -> Outcome {
     let wire = |node: &Node| Wire::open(node.port, LIMIT_MS, None);
-    let (mut there, mut here) = (wire(primary)?, wire(replica)?);
+    let mut there = wire(primary)?;
+    let mut here = wire(replica)?;
     let end = clock::monotonic_us() + plan.window_ms * 1000;
     let mut number = 0;
     while clock::monotonic_us() < end {

@@ -62,7 +62,8 @@ struct Run<'a> {
 /// # Errors
 /// Returns an error if a server fails, or returns a wrong value or digest.
 pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<String> {
-    let (keys, maxmemory) = (with.plan.keys, with.plan.keys * MEMORY_PER_KEY);
+    let keys = with.plan.keys;
+    let maxmemory = with.plan.keys * MEMORY_PER_KEY;
     let table = format!(
         "{keys} incompressible values of {VALUE_BYTES} bytes, `maxmemory` {} MB.\n\n\
          | Measurement | Result |\n|---|--:|\n",
@@ -83,9 +84,11 @@ pub fn measure(with: &BenchContext<'_>, verdicts: &mut Verdicts) -> Outcome<Stri
 
 impl Run<'_> {
     fn all_parts(&mut self) -> Outcome {
-        let (keys, only) = (self.keys, &self.with.only);
+        let keys = self.keys;
+        let only = &self.with.only;
         let is_chosen = |part: &str| only.is_empty() || only.contains(part);
-        let (mut node, mut version) = (self.start_tiered("primary")?, 0);
+        let mut node = self.start_tiered("primary")?;
+        let mut version = 0;
         let seconds = timed(|| data::write(node.port, keys, version))?;
         self.row(
             "Fill, 1 connection, pipeline 128",
@@ -186,8 +189,8 @@ impl Run<'_> {
     }
 
     fn hot_reads(&mut self, node: &Node) -> Outcome {
-        let (plain, hot) =
-            (self.start(&self.with.programs[0].1, "plain", &[])?, self.keys / HOT_SHARE);
+        let plain = self.start(&self.with.programs[0].1, "plain", &[])?;
+        let hot = self.keys / HOT_SHARE;
         data::write(plain.port, hot, 0)?;
         let baseline = self.sample(self.generator(plain.port, UNIFORM, hot, (50, 1))?, 1)?.rate();
         let rate = self.sample(self.generator(node.port, UNIFORM, hot, (50, 1))?, 1)?.rate();
@@ -249,9 +252,11 @@ impl Run<'_> {
 
     /// Measures the skewed reads on Kvrocks, with a block cache of the size of `maxmemory`.
     fn kvrocks_rate(&mut self) -> Outcome<f64> {
-        let (directory, port) = (self.with.directory.join("kvrocks"), ports::free(1)?);
+        let directory = self.with.directory.join("kvrocks");
+        let port = ports::free(1)?;
         fs::create_dir_all(&directory)?;
-        let (file, cache_mb) = (directory.join("kvrocks.conf"), self.maxmemory >> 20);
+        let file = directory.join("kvrocks.conf");
+        let cache_mb = self.maxmemory >> 20;
         let dir = directory.display();
         fs::write(
             &file,
@@ -294,7 +299,8 @@ impl Run<'_> {
 
     /// Saves and restarts while a client rewrites the values that the keys already have.
     fn restart(&mut self, node: &mut Node, version: u64) -> Outcome {
-        let (before, mut wire) = (digest(node)?, connect(node.port)?);
+        let before = digest(node)?;
+        let mut wire = connect(node.port)?;
         let seconds = data::under_writes(node.port, (self.keys, version), || {
             timed(|| {
                 wire.ok(&["BGSAVE"])?;

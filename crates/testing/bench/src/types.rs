@@ -62,7 +62,8 @@ const DATASETS: [Dataset; 3] = [
         },
         memory: Some(("Memory of a time series with 1 sample and 2 labels, bytes", 0.15)),
         loads: &[("TS.ADD, µs", 0.7, |number, keys| {
-            let (timestamp, value) = (1000 * (1 + number / keys), number * 7919 % 997);
+            let timestamp = 1000 * (1 + number / keys);
+            let value = number * 7919 % 997;
             format!("TS.ADD cpu:{:08} {timestamp} {}.{}", number % keys, value / 10, value % 10)
         })],
     },
@@ -125,7 +126,8 @@ fn measure_dataset(
     dataset: &Dataset,
 ) -> Outcome<Vec<Row>> {
     let keys = with.plan.keys / dataset.divisor;
-    let (mut servers, mut bytes) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut bytes = Vec::new();
     for (index, program) in programs.into_iter().enumerate() {
         let (server, mut wire) = start(with, program, Some(SERVER_CPU))?;
         if index == REDOUBT || peers::has_command(&mut wire, dataset.command)? {
@@ -188,7 +190,8 @@ fn used_memory(wire: &mut Wire) -> Outcome<f64> {
 
 /// Returns a JSON.SET of a document of about 230 bytes.
 fn set_document(number: u64, keys: u64) -> String {
-    let (id, orders) = (number % keys, number % 100);
+    let id = number % keys;
+    let orders = number % 100;
     format!(
         "JSON.SET user:{id:08} $ {{\"id\":{id},\"name\":\"Alice-{id:08}\",\
          \"email\":\"alice{id:08}@example.com\",\"active\":true,\"orders\":{orders},\

@@ -204,7 +204,8 @@ impl Drill {
         let ends = Arc::new(AtomicBool::new(false));
         let clients: Vec<Client> = (0..CLIENTS)
             .map(|client| {
-                let (wire, ends) = (self.server.wire()?, Arc::clone(&ends));
+                let wire = self.server.wire()?;
+                let ends = Arc::clone(&ends);
                 let count = self.counts[client];
                 Ok(thread::spawn(move || count_up(wire, client, count, &ends)))
             })
@@ -285,7 +286,8 @@ impl Drill {
 
 /// Increments a key until the server is killed. Returns the time at which each write was acknowledged.
 fn count_up(mut wire: Wire, client: usize, mut count: u64, ends: &AtomicBool) -> Vec<Millis> {
-    let (key, mut times) = (format!("client:{client}"), Vec::new());
+    let key = format!("client:{client}");
+    let mut times = Vec::new();
     while !ends.load(Ordering::SeqCst) {
         count += 1;
         if wire.ok(&["SET", &key, &count.to_string()]).is_err() {

@@ -66,7 +66,8 @@ pub fn task(arguments: &Arguments) -> Outcome {
         }
         (None, Some(seconds)) => {
             let busy = arguments.busy.unwrap_or(2 * parallel::cores());
-            let (firewall, directory) = (Firewall::new()?, workspace::scratch("cluster-stress")?);
+            let firewall = Firewall::new()?;
+            let directory = workspace::scratch("cluster-stress")?;
             let plan = stress::Plan { firewall: &firewall, seconds, busy };
             stress::execute(&program, &directory, &plan, &mut verdicts)?;
         }
@@ -91,7 +92,8 @@ fn start(program: &Program, directory: &Path, cluster: usize) -> Outcome<Deploym
 
 /// Kills the primary of the first shard, and returns the milliseconds until its replica accepts a write.
 fn fail_over(nodes: &mut [Node], primary: usize) -> Outcome<u64> {
-    let (key, killed) = (format!("{{{}}}", SLOTS[0].2), base::clock::monotonic());
+    let key = format!("{{{}}}", SLOTS[0].2);
+    let killed = base::clock::monotonic();
     nodes[primary].kill();
     wait::closely("the replica to accept writes", LIMIT_MS, || {
         nodes[SHARDS - primary].query(&["SET", &key, "value"]).ok()

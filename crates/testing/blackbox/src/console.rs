@@ -16,13 +16,15 @@ const PORTS: usize = 38;
 /// # Errors
 /// Returns an error if an argument is invalid or a test fails.
 pub fn task(binary: &Binary) -> Outcome {
-    let (program, mut verdicts) = (binary.resolve()?, Verdicts::default());
+    let program = binary.resolve()?;
+    let mut verdicts = Verdicts::default();
     verdicts.outcome("console: browser tests", test(&program));
     verdicts.finish()
 }
 
 fn test(program: &Program) -> Outcome {
-    let (chromium, scratch) = (browser::chromium()?, workspace::scratch("console")?);
+    let chromium = browser::chromium()?;
+    let scratch = workspace::scratch("console")?;
     let ports = (0..PORTS).map(|_| Ok(ports::free(1)?.to_string())).collect::<Outcome<Vec<_>>>()?;
     let mut node = Command::new("node");
     node.args(["--test", "console.test.js"]).current_dir(browser::tests());

@@ -90,7 +90,8 @@ fn cycles_of(program: &Program, cycles: u32, seed: u64, is_encrypted: bool) -> O
     let mut random = Random::from_seed(seed);
     primary.query(&["DEBUG", "POPULATE", KEYS])?;
     primary.query(&["BGREWRITEAOF"])?;
-    let (mut counts, mut totals) = (vec![0; CLIENTS], Totals::default());
+    let mut counts = vec![0; CLIENTS];
+    let mut totals = Totals::default();
     for cycle in 0..cycles {
         let context = || format!("cycle {cycle} of seed {seed}, {}", primary_log(&directory));
         let acknowledged = one(&primary, &mut replica, &counts, &mut random, &mut totals);
@@ -140,7 +141,8 @@ fn one(
     totals: &mut Totals,
 ) -> Outcome<Vec<u64>> {
     let span = Duration::from_millis(random.below(WRITE_MS_MAX));
-    let (rewrites, syncs) = (random.one_in(2), random.one_in(3));
+    let rewrites = random.one_in(2);
+    let syncs = random.one_in(3);
     let ends = AtomicBool::new(false);
     let process_id =
         primary.info("server", "process_id").parse().during(|| "a process id".to_owned())?;

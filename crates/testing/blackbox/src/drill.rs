@@ -252,7 +252,8 @@ fn start(
         return Deployment::up(program, directory, options);
     }
     let redis = Program::redis()?;
-    let (servers, sentinels) = ([program, program, &redis], [program, &redis, program]);
+    let servers = [program, program, &redis];
+    let sentinels = [program, &redis, program];
     let group = Deployment::of_parts(servers, sentinels, directory, options)?;
     // A Redis primary could lose acknowledged writes.
     group.server(2)?.ok(&["CONFIG", "SET", "replica-priority", "0"])?;
@@ -269,7 +270,8 @@ fn judge(name: &str, table: &Table<'_>, plan: Plan<'_>, verdicts: &mut Verdicts)
     }
     // The Redis replica is never promoted, and may be ahead of the replica that is.
     if !plan.freeze && !plan.mixed {
-        let (syncs, few) = (table.full_syncs(), u64::from(plan.runs.div_ceil(FULL_SYNC_ONE_IN)));
+        let syncs = table.full_syncs();
+        let few = u64::from(plan.runs.div_ceil(FULL_SYNC_ONE_IN));
         let outcome = ensure(syncs <= few, || format!("{syncs} full syncs"));
         verdicts.outcome(&format!("{name}: replicas resync partially"), outcome);
     }

@@ -110,14 +110,16 @@ fn run_client(client: Command, log: &Path) -> Outcome<String> {
 
 /// Runs a client whose only argument is the port of the endpoint.
 fn on_cluster(client: Outcome<Command>, program: &Program, scratch: &Path) -> Outcome {
-    let (mut client, port) = (client?, ports::free(1)?);
+    let mut client = client?;
+    let port = ports::free(1)?;
     let _cluster = start_cluster(program, scratch, port, &[])?;
     client.arg(port.to_string());
     run_client(client, &scratch.join("client.log")).map(drop)
 }
 
 fn celery(program: &Program, scratch: &Path) -> Outcome {
-    let (python, port) = (workers::python()?, ports::free(1)?);
+    let python = workers::python()?;
+    let port = ports::free(1)?;
     let _cluster =
         start_cluster(program, scratch, port, &["cluster-initial-placement-rules celery"])?;
     let command = |arguments: &[&str]| {
@@ -133,7 +135,8 @@ fn celery(program: &Program, scratch: &Path) -> Outcome {
 
 /// Lets the client promote every replica. The first switchover demotes the node of the endpoint.
 fn rueidis(program: &Program, scratch: &Path) -> Outcome {
-    let (mut client, port) = (clients::rueidis()?, ports::free(1)?);
+    let mut client = clients::rueidis()?;
+    let port = ports::free(1)?;
     let cluster = start_cluster(program, scratch, port, &[])?;
     client.arg(port.to_string());
     client.args(cluster.topology.shards.iter().map(|shard| shard[1].to_string()));
@@ -148,7 +151,8 @@ fn glide() -> Outcome<Command> {
 
 /// Runs valkey-glide on the endpoint of a replica without a cluster.
 fn glide_on_replica(program: &Program, scratch: &Path) -> Outcome {
-    let (mut client, port) = (glide()?, ports::free(1)?);
+    let mut client = glide()?;
+    let port = ports::free(1)?;
     let primary = Node::server(program, &scratch.join("primary"), ports::free(1)?, &[])?;
     let settings = [format!("endpoint-port {port}")];
     let replica = Node::server(program, &scratch.join("replica"), ports::free(1)?, &settings)?;
@@ -159,7 +163,8 @@ fn glide_on_replica(program: &Program, scratch: &Path) -> Outcome {
 
 /// Runs the test suite of redis-py on the endpoint, and then its failed tests on a single server at the same address.
 fn redis_py(program: &Program, protocol: &str) -> Outcome {
-    let (python, source) = (clients::python()?, clients::redis_py_source()?);
+    let python = clients::python()?;
+    let source = clients::redis_py_source()?;
     let scratch = workspace::scratch("endpoint-redis-py")?;
     let run_stage = |stage: &str| {
         let mut client = Command::new(&python);

@@ -283,18 +283,20 @@ fn run(names: &[&str], jobs: usize, gap_factor: u64) -> Outcome {
         |all: &[Scenario]| all.iter().copied().filter(|(name, _)| names.contains(name)).collect();
     let mut verdicts = Verdicts::default();
     for (scenarios, threads) in [(select(CONCURRENT), jobs), (select(EXCLUSIVE), 1)] {
-        let (scenarios, next): (Vec<Scenario>, _) = (scenarios, AtomicUsize::new(0));
+        let scenarios: Vec<Scenario> = scenarios;
+        let next = AtomicUsize::new(0);
         let (sender, results) = std::sync::mpsc::channel();
         thread::scope(|scope| {
             for sender in vec![sender; threads] {
-                let (scenarios, next) = (&scenarios, &next);
+                let scenarios = &scenarios;
+                let next = &next;
                 scope.spawn(move || {
                     while let Some((name, execute)) =
                         scenarios.get(next.fetch_add(1, Ordering::Relaxed))
                     {
                         // Concurrent scenarios share the CPUs.
-                        let (start, gap_factor) =
-                            (clock::monotonic(), gap_factor.max(threads as u64));
+                        let start = clock::monotonic();
+                        let gap_factor = gap_factor.max(threads as u64);
                         let outcome = Namespace::new(name, gap_factor).and_then(|namespace| {
                             execute(&namespace).inspect_err(|_| namespace.save_diagnostics())
                         });

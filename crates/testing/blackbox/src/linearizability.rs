@@ -83,7 +83,8 @@ fn rounds_of(context: &CaseContext, rounds: u64, seed: u64) -> Outcome {
     let histories: Vec<Outcome<Vec<Vec<Call>>>> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS)
             .map(|client| {
-                let (node, barrier) = (&node, &barrier);
+                let node = &node;
+                let barrier = &barrier;
                 scope.spawn(move || execute(node, barrier, (rounds, seed, client)))
             })
             .collect();

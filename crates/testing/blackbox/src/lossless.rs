@@ -123,14 +123,16 @@ fn record(
 ) -> Outcome<Tally> {
     let firewall = Firewall::new()?;
     let mut deployment = Testbed::start(older.unwrap_or(program), layout, directory)?;
-    let (objects, progress) = (Objects::new(), Progress::default());
+    let objects = Objects::new();
+    let progress = Progress::default();
     let servers = deployment.servers();
     let new_client = |number| Client::new(number, &servers, directory, &progress);
     let mut clients = (0..client::COUNT).map(new_client).collect::<Outcome<Vec<_>>>()?;
     let mut last_reader = new_client(client::COUNT)?;
     let mut injector = Injector::new(&mut deployment, &firewall, &progress, directory, seed)?;
     let (recovered, migrated, recorded) = thread::scope(|scope| {
-        let (objects, progress) = (&objects, &progress);
+        let objects = &objects;
+        let progress = &progress;
         let running: Vec<_> = (clients.iter_mut().zip(1..))
             .map(|(client, number)| {
                 scope.spawn(move || client.run(objects, Random::from_seed((seed << 8) + number)))
@@ -176,7 +178,8 @@ fn judge(
     let names = |field: &str| -> Vec<&str> {
         result[field].as_array().into_iter().flatten().filter_map(|name| name.as_str()).collect()
     };
-    let (rejected, undecided) = (names("rejected"), names("undecided"));
+    let rejected = names("rejected");
+    let undecided = names("undecided");
     println!("\n| Object | Acknowledged writes | Rejected objects |\n|---|--:|--:|");
     for (kind, writes) in KINDS.iter().zip(tally.writes) {
         let count = rejected.iter().filter(|name| name.starts_with(kind.name())).count();

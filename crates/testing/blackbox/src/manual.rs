@@ -140,7 +140,8 @@ fn link_programs(program: &Path) -> Outcome<PathBuf> {
 /// Runs the examples of `page` in new namespaces, with `links` first on the `PATH`.
 fn run_page(page: &Path, name: &str, links: &Path, is_secured: bool) -> Outcome {
     let directory = workspace::scratch(&format!("manual/{name}"))?;
-    let (home, log) = (directory.join("home"), directory.join("log"));
+    let home = directory.join("home");
+    let log = directory.join("log");
     fs::create_dir(&home)?;
     let inherited = env::var_os("PATH").unwrap_or_default();
     let mut directories: Vec<PathBuf> =

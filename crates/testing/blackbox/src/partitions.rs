@@ -60,7 +60,8 @@ pub fn task(program: &Program, sample: usize, is_inside: bool, verdicts: &mut Ve
     shell("ip link set lo up")?;
     let chains: Vec<String> = (0..GROUPS).map(|at| format!("chain g{at} {{ }};")).collect();
     let jumps: Vec<String> = (0..GROUPS).map(|at| format!("jump g{at};")).collect();
-    let (chains, jumps) = (chains.join(" "), jumps.join(" "));
+    let chains = chains.join(" ");
+    let jumps = jumps.join(" ");
     let hook = "type filter hook output priority 0;";
     shell(&format!("nft 'table ip parted {{ {chains} chain out {{ {hook} {jumps} }}; }}'"))?;
     for is_apart in [false, true] {
@@ -71,7 +72,8 @@ pub fn task(program: &Program, sample: usize, is_inside: bool, verdicts: &mut Ve
         let directory = workspace::scratch(&format!("partitions-{is_apart}"))?;
         let failures: Vec<String> = thread::scope(|scope| {
             let start = |at: usize| {
-                let (faults, directory) = (&faults, directory.join(format!("group-{at}")));
+                let faults = &faults;
+                let directory = directory.join(format!("group-{at}"));
                 scope.spawn(move || execute(program, &directory, at, is_apart, faults))
             };
             let running: Vec<_> = (0..GROUPS.min(faults.len())).map(start).collect();
@@ -182,8 +184,8 @@ impl PartitionGroup {
     }
 
     fn set(&mut self, fault: &Fault, order: &[usize], begins: bool) -> Outcome {
-        let (number, parties) =
-            (self.number, self.group.nodes.len() + self.group.sentinel_nodes.len());
+        let number = self.number;
+        let parties = self.group.nodes.len() + self.group.sentinel_nodes.len();
         if let Fault::Pause(side) = fault {
             let signal = if begins { Signal::STOP } else { Signal::CONT };
             for &party in side {

@@ -37,7 +37,8 @@ pub fn task(arguments: Arguments) -> Outcome {
     let Arguments { binary, rounds, only, previous, scale } = arguments;
     let program = binary.resolve()?;
     let previous = previous.map(|path| Program::at(Kind::Redoubt, &path)).transpose()?;
-    let (previous, scale_percent) = (previous.as_ref(), scale);
+    let previous = previous.as_ref();
+    let scale_percent = scale;
     let plan = active::Plan { program: &program, previous, rounds: rounds as u64, scale_percent };
     let mut verdicts = Verdicts::default();
     for prefix in only.split(',') {

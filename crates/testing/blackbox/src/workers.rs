@@ -89,8 +89,8 @@ pub fn run(
     let options = Options { down_after_ms: DOWN_AFTER_MS, is_lossless, ..Options::default() };
     // The servers of `up` refuse DEBUG.
     let start = if is_lossless { Deployment::start } else { Deployment::up };
-    let (group, last) =
-        (start(program, &directory, &options)?, if is_lossless { "stall" } else { "roll" });
+    let group = start(program, &directory, &options)?;
+    let last = if is_lossless { "stall" } else { "roll" };
     group.watch_closely()?;
     let verdict =
         |name: &str| format!("workers: {name} survives {switchovers} switchovers and a {last}");
@@ -135,8 +135,8 @@ fn stall_replicas(group: &Deployment) -> Outcome {
         })
     };
     delay(&STALL_US.to_string())?;
-    let (mut writer, began_us) =
-        (Wire::open(group.port + primary, SWITCHOVER_MS, None)?, clock::monotonic_us());
+    let mut writer = Wire::open(group.port + primary, SWITCHOVER_MS, None)?;
+    let began_us = clock::monotonic_us();
     writer.send(&["SET", "stalled", "1"])?;
     wait::until("the primary to miss its commits", SWITCHOVER_MS, || {
         group
@@ -146,7 +146,8 @@ fn stall_replicas(group: &Deployment) -> Outcome {
             .filter(|flag| flag == "0")
     })?;
     delay("0")?;
-    let (reply, took_us) = (writer.receive()?, clock::monotonic_us() - began_us);
+    let reply = writer.receive()?;
+    let took_us = clock::monotonic_us() - began_us;
     failure::ensure(!reply.is_error() && took_us > STALL_US * 9 / 10, || {
         format!("a write got {reply:?} after {took_us} us")
     })

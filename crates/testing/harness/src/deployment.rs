@@ -114,8 +114,8 @@ impl Deployment {
             })?;
             let settings =
                 options.sentinel_settings(count + index, deployment.port, programs.len());
-            let (directory, port) =
-                (directory.join(format!("node-{index}")), deployment.sentinel_port + index);
+            let directory = directory.join(format!("node-{index}"));
+            let port = deployment.sentinel_port + index;
             deployment.sentinel_nodes.push(Node::sentinel(program, &directory, port, &settings)?);
         }
         Ok(deployment)
@@ -123,7 +123,8 @@ impl Deployment {
 
     fn new(program: &Program, directory: &Path, options: &Options) -> Outcome<Deployment> {
         fs::create_dir_all(directory)?;
-        let (mut options, count) = (options.clone(), options.shards.concat().len());
+        let mut options = options.clone();
+        let count = options.shards.concat().len();
         if program.kind == Kind::Redis && matches!(options.mode, Mode::Sentinel) {
             options.mode = Mode::SeparateSentinels(vec![program.clone(); count]);
         }
@@ -133,8 +134,8 @@ impl Deployment {
             Mode::Cluster => 0,
         };
         let len = u16::try_from(count.max(sentinels))?;
-        let (port, sentinel_port) =
-            (options.port.map_or_else(|| ports::free(len), Ok)?, ports::free(len)?);
+        let port = options.port.map_or_else(|| ports::free(len), Ok)?;
+        let sentinel_port = ports::free(len)?;
         let ports = |shard: &Vec<u16>| shard.iter().map(|index| port + index).collect();
         let tls = options.certificates.as_deref();
         let topology = Topology {

@@ -17,7 +17,9 @@ pub fn run<T: Send, R: Send>(
     let (sender, results) = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..threads {
-            let (sender, next, work) = (sender.clone(), &next, &work);
+            let sender = sender.clone();
+            let next = &next;
+            let work = &work;
             scope
                 .spawn(move || while next().is_some_and(|item| sender.send(work(item)).is_ok()) {});
         }

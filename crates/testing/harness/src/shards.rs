@@ -35,7 +35,8 @@ pub fn start(
     programs: [&Program; 2 * SHARDS],
     is_encrypted: bool,
 ) -> Outcome<Vec<Node>> {
-    let (port, tls) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let tls = ports::free(NODES)?;
     let mut options =
         Options { port: Some(port), programs: programs.map(Program::clone).to_vec(), ..options() };
     if is_encrypted {

@@ -77,7 +77,8 @@ impl Wire {
         password: Option<&str>,
         tls: Option<&Connector>,
     ) -> Outcome<Wire> {
-        let (address, limit) = (Address::tcp("127.0.0.1", port), Duration::from_millis(limit_ms));
+        let address = Address::tcp("127.0.0.1", port);
+        let limit = Duration::from_millis(limit_ms);
         let tls = tls.map(|connector| (connector, None));
         let mut wire = Wire { client: Client::connect_over(&address, limit, tls)? };
         if let Some(password) = password {

@@ -61,7 +61,8 @@ pub fn files_under(top: &Path) -> Outcome<Vec<PathBuf>> {
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).during(|| format!("read {}", directory.display()))? {
             let entry = entry?;
-            let (kind, path) = (entry.file_type()?, entry.path());
+            let kind = entry.file_type()?;
+            let path = entry.path();
             if is_foreign(&path) {
                 continue;
             }

@@ -133,7 +133,8 @@ impl Campaign {
         mutations: &[M],
         simulate: impl Fn(u64, Option<M>) -> Run,
     ) -> usize {
-        let (seeds, mut failures) = (self.seed..self.seed + self.runs, 0);
+        let seeds = self.seed..self.seed + self.runs;
+        let mut failures = 0;
         if self.mutations {
             for &mutation in mutations {
                 let found =

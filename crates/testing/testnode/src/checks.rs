@@ -115,7 +115,8 @@ impl TestNode {
     /// Like [`TestNode::check_corrupted`], and runs `lines` on each accepted value. `KEY` in a line is its key.
     #[track_caller]
     pub fn check_corrupted_with(&mut self, key: &str, lines: &[&str]) {
-        let (original, mut random) = (self.dump(key), Random::from_seed(14));
+        let original = self.dump(key);
+        let mut random = Random::from_seed(14);
         for _ in 0..CORRUPTIONS {
             let payload = corrupt(&original, &mut random);
             let reply = self.restore(SCRATCH_KEY, &payload);

@@ -75,8 +75,10 @@ impl TestNode {
         node.role().log().retain(LOG_BYTES);
         let log_start = node.role().log().end();
         let log = node.role().log().reader(log_start).expect("the end of the log");
-        let (built_in, extensions) = (built_in.to_vec(), extensions.to_vec());
-        let (mail, session) = (Vec::new(), TestNode::session_of(node));
+        let built_in = built_in.to_vec();
+        let extensions = extensions.to_vec();
+        let mail = Vec::new();
+        let session = TestNode::session_of(node);
         TestNode { node, built_in, extensions, worker, log, log_start, woken, mail, session }
     }
 
@@ -304,7 +306,8 @@ impl TestNode {
 fn read_commands(log: &mut Reader) -> Vec<Vec<Vec<u8>>> {
     let mut bytes = Vec::new();
     while log.read(usize::MAX, &mut bytes).expect("a retained log") > 0 {}
-    let (mut rest, mut commands) = (&bytes[..], Vec::new());
+    let mut rest = &bytes[..];
+    let mut commands = Vec::new();
     while let Some((command, len)) = resp::value::decode(rest).expect("requests") {
         let words = command.as_array().expect("a request").iter();
         commands.push(words.map(|word| word.as_bytes().expect("a word").to_vec()).collect());

@@ -76,7 +76,8 @@ const KEYS: Command = Command {
 };
 
 fn append(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, text) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let text = args.bytes()?;
     let len = cx.keys.read_extension::<Label>(key)?.map_or(0, |label| label.0.len()) + text.len();
     let len = i64::try_from(len).unwrap_or(i64::MAX);
     // A replica must apply what its primary accepted, whatever its own limit is.

@@ -52,7 +52,8 @@ impl Index {
     fn count(&self, db: DbId, entry: StoredEntry<'_>, change: i64) {
         let is_covered = entry.key().starts_with(&self.definition.prefix);
         let Some(label) = is_covered.then(|| label_of(entry.resident()?)).flatten() else { return };
-        let (posting, mut postings) = ((db, label, entry.key().to_vec()), self.postings.lock());
+        let posting = (db, label, entry.key().to_vec());
+        let mut postings = self.postings.lock();
         let count = postings.remove(&posting).unwrap_or(0) + change;
         if count != 0 {
             postings.insert(posting, count);

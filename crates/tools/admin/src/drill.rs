@@ -144,7 +144,8 @@ fn round(
     thread::sleep(SETTLE_TIME);
     let group = &target.group;
     let syncs = group::full_syncs(group, connector);
-    let (from, began) = (group.primary.clone(), base::clock::monotonic());
+    let from = group.primary.clone();
+    let began = base::clock::monotonic();
     let began_unix = base::clock::unix();
     writer.mark();
     let stale = match fault {

@@ -155,7 +155,8 @@ impl Index {
 
     /// The fewest segments that cover the stream from `offset` up to the first missing byte.
     pub(crate) fn cover(&self, mut offset: Offset) -> Vec<Segment> {
-        let (mut cover, mut rest) = (Vec::new(), &self.segments[..]);
+        let mut cover = Vec::new();
+        let mut rest = &self.segments[..];
         loop {
             let (candidates, later) =
                 rest.split_at(rest.partition_point(|next| next.from <= offset));
@@ -234,7 +235,9 @@ impl Backup {
 
     /// Describes the missing part of the log, if there is one.
     pub(crate) fn damage(&self) -> Option<String> {
-        let (from, to, time) = (self.end.offset, self.resumes_at?, time::millis(self.end.time));
+        let from = self.end.offset;
+        let to = self.resumes_at?;
+        let time = time::millis(self.end.time);
         Some(format!(
             "gap in the log after {time}: the segment from offset {from} to {to} is missing"
         ))

@@ -239,7 +239,8 @@ impl Chain {
     fn upload(&mut self, now: Millis) -> io::Result<()> {
         let Some(current) = &mut self.current else { return Ok(()) };
         current.writer.poll(false)?;
-        let (stored, released) = (current.writer.stored().offset, self.source.released(now));
+        let stored = current.writer.stored().offset;
+        let released = self.source.released(now);
         if self.machine.is_link_up() && stored > current.acknowledged {
             self.machine.applied(stored);
             current.acknowledged = stored;
@@ -361,7 +362,8 @@ impl Chain {
 
     fn receive(&mut self, bytes: &[u8]) {
         let Some(Current { writer, watermark, .. }) = &mut self.current else { return };
-        let (monotonic, unix) = (clock::monotonic(), clock::unix());
+        let monotonic = clock::monotonic();
+        let unix = clock::unix();
         writer.log.push(bytes, Arrival { monotonic, unix, late_since: watermark.late_since(unix) });
         watermark.receive(writer.log.end());
     }

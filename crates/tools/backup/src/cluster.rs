@@ -57,7 +57,8 @@ pub(crate) fn is_cluster_backup(
     if directories.iter().any(|name| naming::time_of(name).is_some()) {
         return Ok(false);
     }
-    let (started, mut last_warning) = (clock::monotonic(), String::new());
+    let started = clock::monotonic();
+    let mut last_warning = String::new();
     while !stops.load(Ordering::Acquire) {
         let reason = match connector.query(&options.from, &["INFO"]) {
             Ok(reply) => {
@@ -239,7 +240,8 @@ struct Coordinator<'scope, 'env> {
 impl Coordinator<'_, '_> {
     fn back_up(&mut self, stops: &AtomicBool) -> Result<(), String> {
         let options = self.job.options;
-        let (mut last_warning, mut last_contact) = (String::new(), clock::monotonic());
+        let mut last_warning = String::new();
+        let mut last_contact = clock::monotonic();
         loop {
             // Poll once more after a stop, so that the last changes are stored too.
             let is_last = stops.load(Ordering::Acquire);
@@ -269,7 +271,8 @@ impl Coordinator<'_, '_> {
     /// Reads and records the slot ownership, and ensures that every existing shard is being backed up. Returns whether
     /// the backups cover all slots.
     fn poll(&mut self) -> Result<bool, String> {
-        let (time, now) = (clock::unix(), clock::monotonic());
+        let time = clock::unix();
+        let now = clock::monotonic();
         let (primaries, rules) = self.watcher.poll()?;
         let chosen = assign(&primaries, &self.directories);
         self.directories.iter_mut().for_each(|directory| directory.is_present = false);
@@ -329,7 +332,8 @@ impl Coordinator<'_, '_> {
             while directory.pending.pop_front_if(has).is_some() {}
         }
         let line = |directory: &ShardDirectory<'_>| {
-            let (slots, open) = (directory.slots.clone(), directory.open.clone());
+            let slots = directory.slots.clone();
+            let open = directory.open.clone();
             let behind = directory.pending.front().map(|(time, _)| *time);
             ShardSlots { directory: directory.name.clone(), slots, open, behind }
         };
@@ -365,9 +369,13 @@ impl Coordinator<'_, '_> {
         if directory.retry_at > now {
             return;
         }
-        let (shard, stop_flag) = (Arc::new(Shard::new(entry)), Arc::new(AtomicBool::new(false)));
-        let (name, store, job) = (directory.name.clone(), self.store, self.job);
-        let (source, stops) = (Source::Shard(Arc::clone(&shard)), Arc::clone(&stop_flag));
+        let shard = Arc::new(Shard::new(entry));
+        let stop_flag = Arc::new(AtomicBool::new(false));
+        let name = directory.name.clone();
+        let store = self.store;
+        let job = self.job;
+        let source = Source::Shard(Arc::clone(&shard));
+        let stops = Arc::clone(&stop_flag);
         let thread = require(spawn_scoped(self.scope, "shard", OnPanic::ExitThread, move || {
             run::back_up(&store.within(&name), &name, &source, job, &stops)
         }));
@@ -405,7 +413,8 @@ impl Coordinator<'_, '_> {
         self.last_pruned = now;
         let since = Millis(clock::unix().0.saturating_sub(self.job.options.keep.0));
         let old = self.maps.len() - maps::needed(&self.maps, since).len();
-        let (store, needed) = (self.store, self.maps.get(old..).unwrap_or_default());
+        let store = self.store;
+        let needed = self.maps.get(old..).unwrap_or_default();
         let failed = |error: io::Error| warn(&format!("Failed to remove old backups: {error}"));
         if store.remove(self.maps.iter().take(old).map(Map::object)).map_err(failed).is_err() {
             return;

@@ -98,7 +98,8 @@ pub(crate) fn select_shards(
             None => Selection::at_or_wait(&shard, moment),
         }
     })?;
-    let (mut sources, mut missing) = (Vec::new(), Vec::new());
+    let mut sources = Vec::new();
+    let mut missing = Vec::new();
     for (part, selection) in parts.into_iter().zip(selections) {
         let is_required = !part.only_absent && goal.time.is_some() && goal.before.is_none();
         match selection {
@@ -205,7 +206,8 @@ pub(crate) fn restore(
             servers.probe(&mut scratch, part).map_err(unchanged)?;
         }
     }
-    let (evicted, mut count) = (servers.evicted_keys()?, 0);
+    let evicted = servers.evicted_keys()?;
+    let mut count = 0;
     let progress = Progress::counter("Restoring shards", sources.len());
     for (index, source) in sources.iter().enumerate() {
         progress.show_count(index);
@@ -232,7 +234,8 @@ pub(crate) fn restore(
             servers.finish(scratch);
         }
     }
-    let (names, evicted) = (servers.names(), servers.evicted_keys()?.saturating_sub(evicted));
+    let names = servers.names();
+    let evicted = servers.evicted_keys()?.saturating_sub(evicted);
     if evicted > 0 {
         return Err(format!(
             "{names} evicted {evicted} keys during the restore; raise maxmemory and restore again"
@@ -253,7 +256,8 @@ pub(crate) fn dry_run(
     if flush && *goal == Goal::default() {
         refuse_unfinished_restore(sources)?;
     }
-    let (mut changes, mut has_keys) = (DryRun::new(flush), false);
+    let mut changes = DryRun::new(flush);
+    let mut has_keys = false;
     for (index, source) in sources.iter().enumerate() {
         let (mut scratch, part) = source.load()?;
         has_keys |= scratch.has_keys()?;

@@ -90,7 +90,10 @@ impl Log {
         let mut arrivals =
             self.arrivals.iter().take_while(|(_, arrival)| arrival.monotonic <= by).peekable();
         let mut records = Records::new(&self.buffer[..], 0);
-        let (mut chunks, mut gap, mut len, mut has_change) = (Vec::new(), None::<Gap>, 0, false);
+        let mut chunks = Vec::new();
+        let mut gap = None::<Gap>;
+        let mut len = 0;
+        let mut has_change = false;
         let mut names = BTreeSet::new();
         while let Ok(Some(record)) = records.next_record() {
             if let Record::Request(arguments) = record

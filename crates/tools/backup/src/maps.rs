@@ -74,7 +74,8 @@ impl ShardSlots {
     fn parse(text: &str) -> Option<ShardSlots> {
         let mut tokens = text.split(' ');
         let directory = tokens.next().filter(|name| name.starts_with(SHARD))?.to_owned();
-        let (slots, open) = (Slots::default(), Slots::default());
+        let slots = Slots::default();
+        let open = Slots::default();
         let mut line = ShardSlots { directory, slots, open, behind: None };
         for token in tokens {
             if let Some(since) = token.strip_prefix("behind-") {
@@ -111,7 +112,8 @@ impl Map {
     fn parse(text: &str) -> Option<Map> {
         let mut lines = text.lines();
         let (time, since) = lines.next()?.strip_prefix("time ")?.split_once(' ')?;
-        let (time, since) = (Millis(time.parse().ok()?), Millis(since.parse().ok()?));
+        let time = Millis(time.parse().ok()?);
+        let since = Millis(since.parse().ok()?);
         let mut map = Map { time, since, rules: RuleLists::default(), lines: Vec::new() };
         for line in lines {
             match line.strip_prefix(RULES) {

@@ -303,7 +303,8 @@ impl CommandLine {
                 "--wait requires --once: a continuous backup waits for the servers indefinitely",
             ));
         }
-        let (text, expected) = (self.snapshot_time.as_deref(), "a time of day such as 03:00");
+        let text = self.snapshot_time.as_deref();
+        let expected = "a time of day such as 03:00";
         let time_of_day = value("--snapshot-time", text, expected, time::parse_time_of_day)?;
         let every = duration("--every", self.every.as_deref())?.unwrap_or(DAY);
         let schedule = Schedule::new(every, time_of_day).ok_or_else(|| {
@@ -322,7 +323,8 @@ impl CommandLine {
 
     /// The address of a server, or else a path. An argument with a slash is a path unless it is a URL.
     fn target(&self, argument: &OsStr) -> Result<Target, Error> {
-        let (text, mut login) = (argument.to_string_lossy(), self.login.login());
+        let text = argument.to_string_lossy();
+        let mut login = self.login.login();
         let is_url = text.contains("://");
         self.check_uri_database(&text)?;
         if has_database_suffix(&text) {

@@ -59,7 +59,8 @@ fn take(server: &HostPort) -> Option<Client> {
 }
 
 fn put(server: &HostPort, client: Client) {
-    let (now, capacity) = (clock::monotonic(), *CAPACITY);
+    let now = clock::monotonic();
+    let capacity = *CAPACITY;
     let mut idle = IDLE.lock();
     let expired = idle.pop_front_if(|(_, used, _)| now.since(*used) > IDLE_MAX);
     if (idle.len() as u64) < capacity {

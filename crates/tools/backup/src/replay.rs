@@ -25,7 +25,9 @@ pub(crate) fn read(
     range: Range<Offset>,
     mut visit: impl FnMut(Chunk<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
-    let (mut segments, mut cursor, mut attempts) = (segments.to_vec(), range.start, 0);
+    let mut segments = segments.to_vec();
+    let mut cursor = range.start;
+    let mut attempts = 0;
     loop {
         let start = cursor;
         segments.retain(|segment| segment.to > start && segment.from < range.end);

@@ -49,7 +49,8 @@ pub(crate) fn dry_run(selection: &Selection, target: &Path) -> Result<String, St
 
 /// Restores into the directory or the RDB file `target`, and returns the message for the user.
 pub(crate) fn to_path(selection: &Selection, target: &Path) -> Result<String, String> {
-    let (shown, time) = (target.display(), time::seconds(selection.time));
+    let shown = target.display();
+    let time = time::seconds(selection.time);
     let failed =
         |error: io::Error| format!("cannot restore into {shown}: {}", base::reason(&error));
     let (is_rdb, created) = new_path(target)?;
@@ -116,7 +117,8 @@ pub(crate) fn stream_db(fields: &Fields) -> u64 {
 fn copy_snapshot(selection: &Selection, output: &mut File) -> io::Result<()> {
     let failed = |error| selection.store.failed("read", SNAPSHOT, &error);
     let mut input = selection.store.read(SNAPSHOT).map_err(failed)?;
-    let (mut checksum, mut buffer) = (CRC.digest(), vec![0; BUFFER_BYTES]);
+    let mut checksum = CRC.digest();
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = input.read(&mut buffer).map_err(failed)?;
         let Some(bytes) = buffer.get(..count).filter(|bytes| !bytes.is_empty()) else { break };
@@ -135,7 +137,8 @@ fn copy_snapshot(selection: &Selection, output: &mut File) -> io::Result<()> {
 /// Copies the changes, with an annotation for each second as `aof-timestamp-enabled` writes it.
 fn copy_log(selection: &Selection, renames: &Renames, output: &mut impl Write) -> io::Result<()> {
     let Selection { store, backup, end, time, .. } = selection;
-    let (mut second, mut is_past) = (0, false);
+    let mut second = 0;
+    let mut is_past = false;
     replay::read(store, &backup.segments, backup.snapshot.position.offset..*end, |chunk| {
         is_past |= chunk.time > *time;
         if is_past {

@@ -220,9 +220,11 @@ fn apply_retention(store: &Store, shard: &str, job: Job<'_>, is_stopped: impl Fn
 
 /// Applies retention, and reads the time of the last verification for the status.
 fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
-    let (mut next, mut newest) = (Millis(0), String::new());
+    let mut next = Millis(0);
+    let mut newest = String::new();
     while !has_ended.load(Ordering::Acquire) {
-        let (now, name) = (clock::monotonic(), job.status.of(shard).name);
+        let now = clock::monotonic();
+        let name = job.status.of(shard).name;
         if !newest.is_empty() && name != newest {
             next = now;
         }
@@ -257,7 +259,9 @@ struct Supervisor<'scope, 'env> {
 impl Supervisor<'_, '_> {
     fn run(&mut self, stops: &AtomicBool) -> Result<(), String> {
         let Job { options, status, .. } = self.job;
-        let (mut retry_at, mut delay, mut is_complete) = (Millis(0), RETRY_DELAY, false);
+        let mut retry_at = Millis(0);
+        let mut delay = RETRY_DELAY;
+        let mut is_complete = false;
         while !stops.load(Ordering::Acquire) {
             thread::sleep(POLL_PERIOD);
             let now = clock::monotonic();
@@ -307,8 +311,11 @@ impl Supervisor<'_, '_> {
     /// Starts a worker that continues `last`, or that takes a snapshot.
     fn start(&mut self, last: Option<&Backup>) {
         let Job { connector, options, status } = self.job;
-        let (shard, shared) = (self.shard, Arc::new(Shared::default()));
-        let (store, source, last) = (self.store.clone(), self.source.clone(), last.cloned());
+        let shard = self.shard;
+        let shared = Arc::new(Shared::default());
+        let store = self.store.clone();
+        let source = self.source.clone();
+        let last = last.cloned();
         let state = Arc::clone(&shared);
         let thread = require(spawn_scoped(self.scope, "chain", OnPanic::ExitThread, move || {
             let mut permit = last.is_none().then(|| await_turn(shard, status, &state.stops));

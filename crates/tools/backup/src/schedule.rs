@@ -65,10 +65,11 @@ mod tests {
             at(6, 12, 0)..at(6, 20, 0),
             at(9, 1, 0)..at(12, 9, 0),
         ];
-        let (mut newest, mut taken) =
-            (crate::naming::name(Millis(at(0, 14, 0) * 1000)), Vec::new());
+        let mut newest = crate::naming::name(Millis(at(0, 14, 0) * 1000));
+        let mut taken = Vec::new();
         for second in (at(0, 14, 0)..at(30, 0, 0)).step_by(30) {
-            let (last, now) = (crate::naming::time_of(&newest).unwrap(), Millis(second * 1000));
+            let last = crate::naming::time_of(&newest).unwrap();
+            let now = Millis(second * 1000);
             if !outages.iter().any(|outage| outage.contains(&second)) && schedule.is_due(last, now)
             {
                 newest = crate::naming::name(now);

@@ -189,7 +189,8 @@ pub(crate) fn last(
                     "the backup {name} has a {damage}; add --to to search before it"
                 )));
             }
-            let (mut found, mut skipped) = (None, None);
+            let mut found = None;
+            let mut skipped = None;
             scan(store, &backup, until, |entry| {
                 if pattern.db.is_none_or(|db| entry.db == u64::from(db))
                     && entry.forms().any(|command| pattern.matches(command))

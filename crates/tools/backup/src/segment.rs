@@ -78,7 +78,9 @@ impl Segment {
     pub(crate) fn parse(name: &str) -> Option<Segment> {
         let mut fields = name.strip_prefix("log-")?.strip_suffix(".aof")?.split('-');
         let mut number = || fields.next()?.parse::<u64>().ok();
-        let (from, to, time) = (Offset(number()?), Offset(number()?), Millis(number()?));
+        let from = Offset(number()?);
+        let to = Offset(number()?);
+        let time = Millis(number()?);
         let legacy_crc = fields.next().map(|crc| u32::from_str_radix(crc, 16)).transpose().ok()?;
         (fields.next().is_none() && from < to).then_some(Segment { from, to, time, legacy_crc })
     }
@@ -94,7 +96,8 @@ impl Segment {
         input: impl Read,
         mut visit: impl FnMut(Chunk<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (mut input, mut bytes) = (BufReader::new(input), Vec::new());
+        let mut input = BufReader::new(input);
+        let mut bytes = Vec::new();
         if let Some(crc) = self.legacy_crc {
             input.take(self.len() + 1).read_to_end(&mut bytes)?;
             if CRC.checksum(&bytes) != crc || bytes.len() as u64 != self.len() {
@@ -158,7 +161,8 @@ impl Chunk<'_> {
     ) -> io::Result<()> {
         let mut records = Records::new(self.bytes, 0);
         loop {
-            let (start, boundary) = (records.offset(), self.offset + records.valid_until());
+            let start = records.offset();
+            let boundary = self.offset + records.valid_until();
             let record = records.next_record().map_err(|error| damaged(&error.to_string()))?;
             let [start, end] =
                 [start, records.offset()].map(|at| usize::try_from(at).unwrap_or(usize::MAX));

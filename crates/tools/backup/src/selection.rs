@@ -57,7 +57,8 @@ impl Selection {
     /// The state at the end of `backup`.
     pub(crate) fn end_of(store: &Store, backup: Backup) -> Result<Selection, String> {
         refuse_damage(store, &backup)?;
-        let (end, time) = (backup.end.offset, backup.end.time);
+        let end = backup.end.offset;
+        let time = backup.end.time;
         Ok(Selection::new(store, backup, end, time))
     }
 
@@ -70,7 +71,8 @@ impl Selection {
     pub(crate) fn at_or_wait(store: &Store, moment: Moment) -> Result<Option<Selection>, String> {
         let deadline = clock::monotonic() + LAG_MAX;
         loop {
-            let (selection, now) = (Selection::at(store, moment)?, clock::unix());
+            let selection = Selection::at(store, moment)?;
+            let now = clock::unix();
             let may_arrive = |selection: &Selection| {
                 let end = selection.backup.end.time;
                 selection.shortfall.is_some()
@@ -131,7 +133,8 @@ impl Selection {
 
 fn refuse_damage(store: &Store, backup: &Backup) -> Result<(), String> {
     backup.damage().map_or(Ok(()), |damage| {
-        let (name, time) = (store.path(&backup.name), time::millis(backup.end.time));
+        let name = store.path(&backup.name);
+        let time = time::millis(backup.end.time);
         Err(format!(
             "the backup {name} has a {damage}; `restore --to {time}` restores the state before it"
         ))

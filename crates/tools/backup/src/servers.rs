@@ -118,7 +118,8 @@ impl Servers {
         // With the wrong rules, the servers would redirect the keys, so a user without INFO loses none.
         let section = connector.query(&from, &["INFO", "cluster"]).unwrap_or(Value::Null);
         let rules = NodeRules::parse(&section.as_text().unwrap_or_default())?.current;
-        let (filter, sent_definitions) = (KeyFilter::default(), BTreeSet::new());
+        let filter = KeyFilter::default();
+        let sent_definitions = BTreeSet::new();
         Ok(Servers {
             connector,
             from,
@@ -367,7 +368,8 @@ impl Servers {
         for primary in &mut self.primaries {
             primary.client.flush().map_err(|error| primary.lost(&error))?;
         }
-        let (mut count, mut moving) = (0, Vec::new());
+        let mut count = 0;
+        let mut moving = Vec::new();
         for (primary, keys) in self.primaries.iter_mut().zip(sent) {
             for key in keys {
                 let reply = primary.client.receive().map_err(|error| primary.lost(&error))?;
@@ -390,7 +392,8 @@ impl Servers {
 fn slot_owners(nodes: &str, from: &HostPort) -> Result<(Vec<HostPort>, Vec<usize>), String> {
     let members = member::read(nodes)
         .ok_or_else(|| format!("{from} sent an invalid reply to CLUSTER NODES"))?;
-    let (mut addresses, mut owners) = (Vec::new(), vec![None; usize::from(SLOT_COUNT)]);
+    let mut addresses = Vec::new();
+    let mut owners = vec![None; usize::from(SLOT_COUNT)];
     for member in members.iter().filter(|member| !member.slots.is_empty()) {
         for slot in member.slots.iter() {
             if let Some(owner) = owners.get_mut(usize::from(slot)) {

@@ -67,7 +67,8 @@ impl Source {
     /// Returns the group of the server or sentinel `seed`. A thread tracks its members while the source exists.
     pub(crate) fn group(connector: &ConnectionConfig, seed: HostPort) -> Source {
         let roster = Arc::new(Mutex::new(Rank::Leaf, Roster::new(seed)));
-        let (connector, weak) = (connector.clone(), Arc::downgrade(&roster));
+        let connector = connector.clone();
+        let weak = Arc::downgrade(&roster);
         require(spawn("discovery", OnPanic::ExitProcess, move || track(&connector, &weak)));
         Source::Group { roster, attempts: 0 }
     }
@@ -109,7 +110,8 @@ impl Source {
         let is_set = |reply: &Value, name: &str| {
             reply.as_text().is_some_and(|text| info::field(&text, name) == Some("1"))
         };
-        let (request, primary) = (["INFO", "region"], self.address());
+        let request = ["INFO", "region"];
+        let primary = self.address();
         let mut reply = client.call(&request).map_err(|error| format!("{server}: {error}"))?;
         // Only the primary reports the state, but its replicas have the same data.
         if server != primary && is_set(&reply, "region_enabled") {

@@ -161,7 +161,8 @@ fn respond(path: &str, all: &ShardStatus, now: Millis) -> Response {
     };
     match path {
         "/status" => {
-            let (name, until) = (&all.name, all.until.0 / 1000);
+            let name = &all.name;
+            let until = all.until.0 / 1000;
             let body = format!("{{\"backup\":\"{name}\",\"kept_until\":{until}}}\n");
             Response::page("application/json", body)
         }
@@ -208,7 +209,8 @@ mod tests {
     fn status_reports_the_latest_progress() {
         let state = BackupStatus::default();
         let record = |name: &str, until: u64| {
-            let (name, until) = (name.to_owned(), Millis(until));
+            let name = name.to_owned();
+            let until = Millis(until);
             let verified = Millis(until.0 / 2);
             let last_contact = state.started + Millis(5);
             state.record(

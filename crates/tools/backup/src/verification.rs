@@ -88,7 +88,8 @@ pub(crate) fn verify(store: &Store, name: Option<&str>) -> Result<String, String
             .ok_or_else(|| format!("there is no backup in {}", store.label()))?,
     };
     let (keys, digest) = ScratchServer::restore(&selection, &env::temp_dir())?.content()?;
-    let (name, now) = (&selection.backup.name, clock::unix());
+    let name = &selection.backup.name;
+    let now = clock::unix();
     let record = || {
         let text = format!("time {}\nkeys {keys}\ndigest {digest}\n", now.0);
         store.within(name).put(VERIFIED, text.as_bytes())?;
@@ -97,6 +98,7 @@ pub(crate) fn verify(store: &Store, name: Option<&str>) -> Result<String, String
         summary.save(store)
     };
     record().map_err(|error| format!("cannot record the verification: {error}"))?;
-    let (name, end) = (store.path(name), time::seconds(selection.time));
+    let name = store.path(name);
+    let end = time::seconds(selection.time);
     Ok(format!("{name} can be restored up to {end}: {keys} keys, digest {digest}\n"))
 }

@@ -212,7 +212,9 @@ impl LogWriter {
 
     /// Starts a compaction after the previous one. The process does not wait for it when it exits.
     fn compact(&mut self, now: Millis) {
-        let (store, start, previous) = (self.store.clone(), self.start, self.compaction.take());
+        let store = self.store.clone();
+        let start = self.start;
+        let previous = self.compaction.take();
         self.compaction =
             Some(thread::require(thread::spawn("compaction", OnPanic::ExitThread, move || {
                 drop(previous.map(JoinHandle::join));

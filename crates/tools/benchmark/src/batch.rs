@@ -41,7 +41,8 @@ pub(crate) fn value(len: usize) -> Vec<u8> {
 
 /// Returns `word` with each `__data__` placeholder replaced by `value`.
 pub(crate) fn with_value(word: &[u8], value: &[u8]) -> Vec<u8> {
-    let (mut out, mut rest) = (Vec::new(), word);
+    let mut out = Vec::new();
+    let mut rest = word;
     while let Some(at) = rest.windows(DATA.len()).position(|window| window == DATA) {
         out.extend_from_slice(&rest[..at]);
         out.extend_from_slice(value);
@@ -76,7 +77,8 @@ impl Batch {
             windows.filter(|(_, window)| *window == what).map(|(at, _)| at).collect()
         };
         let number_offsets = if randomizes { find(RANDOM) } else { Vec::new() };
-        let (tags, request_bytes) = (find(TAG), one.len());
+        let tags = find(TAG);
+        let request_bytes = one.len();
         Batch { bytes, number_offsets, tags, request_bytes }
     }
 
@@ -87,7 +89,8 @@ impl Batch {
 
     /// Gives each request a hash tag chosen at random from `tags`.
     pub(crate) fn assign_tags(&mut self, random: &mut Random, tags: &[Tag]) {
-        let (mut request, mut word) = (usize::MAX, Tag::default());
+        let mut request = usize::MAX;
+        let mut word = Tag::default();
         for &offset in &self.tags {
             if request != offset / self.request_bytes {
                 request = offset / self.request_bytes;
@@ -153,7 +156,8 @@ mod tests {
             let text = String::from_utf8(batch.bytes().to_vec()).unwrap();
             let requests: Vec<&str> = text.split("mset").skip(1).collect();
             let with = |word| requests.iter().filter(|one| one.matches(word).count() == 2).count();
-            let (one, other) = (with("{abc}"), with("{xyz}"));
+            let one = with("{abc}");
+            let other = with("{xyz}");
             assert!(one > 10 && other > 10 && one + other == 50, "{one} {other}");
         }
     }

@@ -20,7 +20,8 @@ pub(crate) fn of_process_ns(pid: u32) -> Option<u64> {
 /// Returns the CPU time of this process in nanoseconds.
 pub(crate) fn own_ns() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
-    let (seconds, rest) = (u64::try_from(time.tv_sec), u64::try_from(time.tv_nsec));
+    let seconds = u64::try_from(time.tv_sec);
+    let rest = u64::try_from(time.tv_nsec);
     seconds.unwrap_or(0) * 1_000_000_000 + rest.unwrap_or(0)
 }
 

@@ -117,7 +117,8 @@ impl Histogram {
 
     /// Returns the percentiles 0, 50, 75, 87.5 and so on as (percent, microseconds, cumulative count).
     pub(crate) fn halves(&self) -> Vec<(f64, u64, u64)> {
-        let (mut lines, mut percent) = (Vec::new(), 0.0);
+        let mut lines = Vec::new();
+        let mut percent = 0.0;
         if self.total == 0 {
             return lines;
         }
@@ -135,7 +136,9 @@ impl Histogram {
     /// Returns the cumulative distribution in steps of 0.1 ms up to 2.1 ms, then of 1 ms. Steps without samples are
     /// omitted, except for the first.
     pub(crate) fn steps(&self) -> Vec<(f64, u64, u64)> {
-        let (mut lines, mut level, mut before) = (Vec::new(), 100, None);
+        let mut lines = Vec::new();
+        let mut level = 100;
+        let mut before = None;
         if self.total == 0 {
             return lines;
         }

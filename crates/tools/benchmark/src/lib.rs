@@ -196,7 +196,9 @@ fn measure(
     std::thread::scope(|scope| {
         let (sender, results) = channel();
         for plan in plans {
-            let (sender, shared, start) = (sender.clone(), &shared, &start);
+            let sender = sender.clone();
+            let shared = &shared;
+            let start = &start;
             // The receiver outlives all senders.
             thread::require(thread::spawn_scoped(scope, "load", OnPanic::ExitProcess, move || {
                 sender.send(load::run(plan, shared, start))
@@ -206,7 +208,8 @@ fn measure(
         start.wait();
         let before = cpu();
         let began_us = base::clock::monotonic_us();
-        let (mut latencies, mut failure) = (Histogram::default(), None);
+        let mut latencies = Histogram::default();
+        let mut failure = None;
         loop {
             match results.recv_timeout(PROGRESS) {
                 Ok(Ok(more)) => latencies.merge(&more),

@@ -55,7 +55,9 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(total: u64) -> Shared {
         let zero = || AtomicU64::new(0);
-        let (issued, replied, latency_us) = (zero(), zero(), zero());
+        let issued = zero();
+        let replied = zero();
+        let latency_us = zero();
         Shared { issued, total, replied, latency_us, failed: AtomicBool::new(false) }
     }
 }

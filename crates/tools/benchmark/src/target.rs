@@ -130,7 +130,8 @@ fn setting(client: &mut Client, name: &str) -> Result<Option<String>, String> {
 }
 
 fn setup(options: &Options) -> (Vec<u8>, u64) {
-    let (mut bytes, mut replies) = (Vec::new(), 0);
+    let mut bytes = Vec::new();
+    let mut replies = 0;
     let mut push = |args: &[&str]| {
         resp::command_into(&mut bytes, args);
         replies += 1;

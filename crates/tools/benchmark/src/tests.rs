@@ -13,7 +13,8 @@ fn serve(reply: impl Fn(&str) -> Vec<u8> + Send + Sync + 'static) -> u16 {
     std::thread::spawn(move || {
         std::thread::scope(|scope| {
             for socket in listener.incoming() {
-                let (socket, reply) = (socket.unwrap(), &reply);
+                let socket = socket.unwrap();
+                let reply = &reply;
                 scope.spawn(move || respond(&socket, reply));
             }
         });
@@ -101,7 +102,8 @@ fn nodes(ports: [u16; 2], last: u16) -> Vec<u8> {
 fn a_cluster_is_measured_while_its_slots_move() {
     let ports = Arc::new(OnceLock::new());
     let node = |is_first: bool| {
-        let (ports, request_count) = (Arc::clone(&ports), AtomicU64::new(0));
+        let ports = Arc::clone(&ports);
+        let request_count = AtomicU64::new(0);
         serve(move |request| {
             let ports = *ports.get().unwrap();
             if request == "CLUSTER NODES" {

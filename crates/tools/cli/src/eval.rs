@@ -20,7 +20,8 @@ impl Eval {
     /// Builds the EVAL command. A comma in `args` separates the keys from the other arguments.
     fn command(&self, console: &mut Console, args: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, CliError> {
         let script = fs::read(&self.file).map_err(|error| {
-            let (file, reason) = (self.file.display(), base::reason(&error));
+            let file = self.file.display();
+            let reason = base::reason(&error);
             console.print_error(format!("Can't open file '{file}': {reason}"));
             CliError::Connection
         })?;

@@ -38,7 +38,9 @@ fn server(handler: Handler) -> Server {
 }
 
 fn serve(mut stream: TcpStream, handler: Handler, sender: &Sender<String>) {
-    let (mut parser, mut arguments, mut buffer) = (Parser::new(), Arguments::new(), Vec::new());
+    let mut parser = Parser::new();
+    let mut arguments = Arguments::new();
+    let mut buffer = Vec::new();
     loop {
         match parser.parse(&buffer, &Limits::default(), &mut arguments).unwrap() {
             Progress::Complete { consumed } => {
@@ -111,7 +113,8 @@ impl Write for Sink {
 type Run = (i32, String, String);
 
 fn run_with(line: &str, input: &str, environment: &[(&str, &str)]) -> Run {
-    let (output, errors) = (Sink::default(), Sink::default());
+    let output = Sink::default();
+    let errors = Sink::default();
     let mut console = Console {
         input: Box::new(Cursor::new(input.as_bytes().to_vec())),
         input_is_terminal: false,
@@ -250,7 +253,8 @@ fn password_is_read_from_the_environment() {
 
 #[test]
 fn password_file_takes_precedence_over_the_variable() {
-    let (server, file) = (server(redis), tempfile::NamedTempFile::new().unwrap());
+    let server = server(redis);
+    let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "good\n").unwrap();
     let environment =
         [("REDISCLI_AUTH", "bad"), ("REDISCLI_AUTH_FILE", file.path().to_str().unwrap())];
@@ -397,7 +401,8 @@ fn scripts_are_run_and_debugged() {
         std::fs::write(directory.path().join(name), text).unwrap();
         directory.path().join(name).display().to_string()
     };
-    let (script, wrong) = (file("a.lua", "return KEYS"), file("b.lua", "wrong"));
+    let script = file("a.lua", "return KEYS");
+    let wrong = file("b.lua", "wrong");
     let run = |line: &str, input: &str| run_line(&server, line, input);
     assert_eq!(run(&format!("--eval {script} k l , v"), ""), (0, STOPPED.into(), String::new()));
     assert_eq!(server.requests.recv().unwrap(), "EVAL return KEYS 2 k l v");

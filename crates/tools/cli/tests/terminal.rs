@@ -104,7 +104,9 @@ fn server() -> u16 {
 }
 
 fn serve(mut stream: TcpStream) {
-    let (mut parser, mut arguments, mut buffer) = (Parser::new(), Arguments::new(), Vec::new());
+    let mut parser = Parser::new();
+    let mut arguments = Arguments::new();
+    let mut buffer = Vec::new();
     loop {
         match parser.parse(&buffer, &Limits::default(), &mut arguments).unwrap() {
             Progress::Complete { consumed } => {

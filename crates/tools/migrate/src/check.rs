@@ -146,7 +146,8 @@ fn sample(
 ) -> Result<()> {
     for primary in &servers.primaries {
         let mut reader = Reader::new(Connection::open(&servers.config, &primary.address)?)?;
-        let (mut scan, mut sampled) = (reader.start_scan()?, 0);
+        let mut scan = reader.start_scan()?;
+        let mut sampled = 0;
         while sampled < SAMPLE_KEYS
             && let Some(keys) = reader.scan(&mut scan)?
         {
@@ -171,7 +172,8 @@ fn sample_types(servers: &Servers) -> Result<BTreeMap<String, u64>> {
 
 /// Returns the placement rules that the target needs, if it would separate keys that are together in the source.
 fn placement_advice(source: &Servers, target: &Servers) -> Result<Option<String>> {
-    let (had, has) = (&source.layout.rules, &target.layout.rules);
+    let had = &source.layout.rules;
+    let has = &target.layout.rules;
     if !target.layout.is_cluster {
         return Ok(None);
     }

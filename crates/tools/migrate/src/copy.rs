@@ -93,7 +93,8 @@ impl Copier<'_> {
     /// Starts a session. `last_start` is the time at which the previous one started.
     fn start_session(&mut self, last_start: Option<Millis>) -> Result<Session> {
         let connect = |side: &Deployment| Servers::connect(side, self.state.nodes(side.side));
-        let (mut origin, mut destination) = (connect(self.origin)?, connect(self.destination)?);
+        let mut origin = connect(self.origin)?;
+        let mut destination = connect(self.destination)?;
         let uptimes = origin.field("server", "uptime_in_seconds")?;
         let uptime = uptimes.iter().filter_map(|seconds| seconds.parse::<u64>().ok()).min();
         let elapsed = last_start.map(|start| clock::monotonic().since(start).0.div_ceil(1_000));

@@ -109,8 +109,8 @@ fn read_primary(node: &mut Connection) -> Result<Definitions> {
 /// Reports the functions and search definitions that `primary` may have, but that cannot be read.
 fn unreadable(primary: &mut Connection) -> Result<Vec<Event>> {
     let has_libraries = info::number(&primary.info("memory")?, "number_of_libraries") > Some(0);
-    let (libraries, indexes) =
-        (primary.try_call(&["FUNCTION", "LIST"])?, primary.try_call(&["FT._LIST"])?);
+    let libraries = primary.try_call(&["FUNCTION", "LIST"])?;
+    let indexes = primary.try_call(&["FT._LIST"])?;
     let problem = |what, reason| Event::Problem {
         message: format!("cannot read the {what} of {}: {reason}", primary.address),
     };
@@ -171,7 +171,8 @@ pub(crate) fn copy(
         |(kind, name): &Id| *kind == Kind::User && state.retained_users.contains(name);
     deleted.retain(|id| !is_retained(id));
     own_users.retain(|id, _| is_retained(id));
-    let (mut replicas, primaries) = (destination.replicas()?, destination.primaries.len());
+    let mut replicas = destination.replicas()?;
+    let primaries = destination.primaries.len();
     let mut failures = BTreeMap::new();
     for (position, node) in destination.nodes(&mut replicas).enumerate() {
         let mut present =

@@ -12,7 +12,8 @@ pub(crate) fn protect_destination(
     destination: &mut Servers,
     state: Option<&State>,
 ) -> Result<()> {
-    let (to, keys) = (destination.side, destination.keys()?);
+    let to = destination.side;
+    let keys = destination.keys()?;
     let reason = match state.map(|state| &state.idle) {
         None => retirement(origin)?.or((keys > 0).then(|| format!("the {to} has {keys} keys"))),
         Some(Idle::Abandoned) => {
@@ -30,7 +31,8 @@ pub(crate) fn protect_destination(
 
 /// Fails if the origin has apparently lost the keys of a shard, as in a restart without persistence.
 pub(crate) fn protect_last_copy(origin: &mut Servers, destination: &mut Servers) -> Result<()> {
-    let (keys, copied) = (origin.keys()?, destination.keys()?);
+    let keys = origin.keys()?;
+    let copied = destination.keys()?;
     // Evictions explain a difference, and a restart would have reset their count.
     let explained = keys + origin.total("stats", "evicted_keys")?;
     let half_a_shard = copied / (2 * origin.primaries.len() as u64);

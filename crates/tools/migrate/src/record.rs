@@ -331,13 +331,15 @@ mod tests {
     #[test]
     fn expiries_are_compared_exactly_unless_one_is_estimated() {
         let text = |at| record(b"\0\x01v", 10, at);
-        let (later, off) = (text(Some(9_000_000)), text(Some(9_000_001)));
+        let later = text(Some(9_000_000));
+        let off = text(Some(9_000_001));
         let expected = Difference::Expiry(later.expire_at, off.expire_at);
         assert_eq!(compare(Some(&later), Some(&off), NOW), Some(expected));
         let estimated = Record { is_expiry_estimated: true, ..later.clone() };
         assert_eq!(compare(Some(&estimated), Some(&off), NOW), None);
         assert!(compare(Some(&estimated), Some(&text(None)), NOW).is_some());
-        let (one, other) = (expiring_field(9_000_000), expiring_field(9_000_001));
+        let one = expiring_field(9_000_000);
+        let other = expiring_field(9_000_001);
         assert_eq!(compare(Some(&one), Some(&other), NOW), Some(Difference::Value));
     }
 

@@ -48,7 +48,8 @@ impl Servers {
         deployment: &Deployment,
         mut known: BTreeSet<HostPort>,
     ) -> Result<Servers> {
-        let (layout, config) = (deployment.discover(&known)?, deployment.config.clone());
+        let layout = deployment.discover(&known)?;
+        let config = deployment.config.clone();
         let primaries =
             layout.shards.iter().map(|shard| Connection::open(&config, &shard.group.primary));
         let primaries = primaries.collect::<Result<_>>()?;
@@ -151,7 +152,8 @@ impl Servers {
     /// # Errors
     /// Returns a gap if a predecessor or successor of a primary accepts writes too, as during a Sentinel failover.
     pub(crate) fn replicas(&mut self) -> Result<Replicas> {
-        let (mut histories, mut previous) = (Vec::new(), Vec::new());
+        let mut histories = Vec::new();
+        let mut previous = Vec::new();
         let mut listed: BTreeSet<HostPort> = self.layout.nodes().collect();
         for primary in &mut self.primaries {
             let text = primary.info("replication")?;

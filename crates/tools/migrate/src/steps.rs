@@ -216,8 +216,8 @@ fn copy(
 ) -> Result<bool> {
     let format = migration.format;
     check_addresses(origin, destination)?;
-    let (mut from, mut to) =
-        (connect(origin, state.as_ref())?, connect(destination, state.as_ref())?);
+    let mut from = connect(origin, state.as_ref())?;
+    let mut to = connect(destination, state.as_ref())?;
     let mut findings = check::obstacles(&mut from, &mut to)?;
     if origin.side == Side::Source {
         findings.extend(definitions::predict(&mut from, &mut to, state.clone())?);

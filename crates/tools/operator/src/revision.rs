@@ -147,8 +147,8 @@ impl Selector<'_> {
         let stored = Revision { spec: spec.clone(), ..requested.clone() };
         let is_current = match (self.group(&stored), self.group(&requested)) {
             (Ok(old), Ok(new)) => {
-                let (settings, replica_settings) =
-                    (new.settings.clone(), new.replica_settings.clone());
+                let settings = new.settings.clone();
+                let replica_settings = new.replica_settings.clone();
                 objects::version(&Group { settings, replica_settings, ..old })
                     == objects::version(&new)
             }

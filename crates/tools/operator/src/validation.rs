@@ -26,7 +26,8 @@ pub(crate) fn users(text: &str) -> Result<(), String> {
         CommandTable::new(&commands::with_extensions(bundle::registry()), &[]).acl_commands()
     });
     let context = RuleContext { commands: &COMMANDS, all_channels: false };
-    let (disk, path) = (MemoryDisk::default(), Path::new("users.acl"));
+    let disk = MemoryDisk::default();
+    let path = Path::new("users.acl");
     disk.put(path, text.as_bytes());
     match acl::read(&disk, path, Users::new(&context, b""), &context) {
         Ok(_) => Ok(()),

@@ -28,7 +28,8 @@ impl Drop for End<'_> {
 /// Writes numbered keys to any server that accepts them until `is_over` is set. Returns the number of acknowledged
 /// writes.
 fn write(group: &Group, is_over: &AtomicBool) -> u32 {
-    let (mut number, mut at) = (0, 0);
+    let mut number = 0;
+    let mut at = 0;
     while !is_over.load(Ordering::Relaxed) {
         base::poll::pause();
         let Ok(mut client) = group.connect(at, "old") else {
@@ -255,7 +256,8 @@ fn the_argo_cd_health_check_follows_the_conditions() {
 #[test]
 fn pods_of_adjacent_tls_stages_replicate_and_serve_both_protocols() {
     let mut group = Group::start("");
-    let (authority, hosts) = (Authority::new("db").unwrap(), [0, 1, 2].map(|at| group.host(at)));
+    let authority = Authority::new("db").unwrap();
+    let hosts = [0, 1, 2].map(|at| group.host(at));
     let issued =
         authority.issue("db", &hosts.each_ref().map(String::as_str), Lifetime::Unlimited).unwrap();
     let connector = Connector::new(&ClientTlsOptions::default()).unwrap();

@@ -23,7 +23,9 @@ pub struct Paths {
 impl Paths {
     /// Extracts the paths of `code`, from which comments, literals and tests have been removed.
     pub fn of(code: &str) -> Paths {
-        let (words, mut paths, mut at) = (words(code), Paths::default(), 0);
+        let words = words(code);
+        let mut paths = Paths::default();
+        let mut at = 0;
         while let Some(&word) = words.get(at) {
             let rest = &words[at..];
             if let ["#", "[", "cfg", "(", "test", ")", "]", "mod", name, ";", ..] = rest {
@@ -53,7 +55,8 @@ impl Paths {
 /// Splits `code` into identifiers and punctuation. `::` is one token.
 fn words(code: &str) -> Vec<&str> {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    let (mut words, mut rest) = (Vec::new(), code.trim_start());
+    let mut words = Vec::new();
+    let mut rest = code.trim_start();
     while let Some(first) = rest.chars().next() {
         let len = match rest.find(|c| !is_part(c)) {
             None => rest.len(),
@@ -98,7 +101,9 @@ fn path(words: &[&str]) -> Path {
 
 /// Flattens a `use` tree into paths, each with the name that it binds.
 fn tree(words: &[&str]) -> Vec<(String, Path)> {
-    let (mut found, mut bases, mut path) = (Vec::new(), vec![Path::new()], Path::new());
+    let mut found = Vec::new();
+    let mut bases = vec![Path::new()];
+    let mut path = Path::new();
     let mut words = words.iter().chain([&","]);
     let mut name = None;
     while let Some(&word) = words.next() {

@@ -70,7 +70,8 @@ impl Nearest {
 
 /// Marks `node` in a bit set. Returns whether it was unmarked.
 fn visit(visited: &mut [u64], node: NodeId) -> bool {
-    let (word, bit) = (&mut visited[node as usize / 64], 1 << (node % 64));
+    let word = &mut visited[node as usize / 64];
+    let bit = 1 << (node % 64);
     let is_new = *word & bit == 0;
     *word |= bit;
     is_new

@@ -84,7 +84,8 @@ fn recall_survives_removal_and_a_clone_is_unaffected() {
 #[test]
 fn equal_vectors_are_all_reachable() {
     let space = Space { dimensions: 2, quantization: Quantization::Q8 };
-    let (mut graph, mut random) = (Graph::new(space, 4), Sequence(2));
+    let mut graph = Graph::new(space, 4);
+    let mut random = Sequence(2);
     let vector = space.encode(&[1.0, 2.0]);
     for _ in 0..200 {
         graph.insert(vector.clone(), random.next(), 10);
@@ -97,7 +98,8 @@ fn equal_vectors_are_all_reachable() {
 fn a_filtered_search_equals_a_filtered_scan() {
     let mut random = Sequence(3);
     let graph = build(Quantization::Q8, 200, &mut random);
-    let (query, mut filter) = (random.vector(space_of(&graph)), |node: NodeId| node < 5);
+    let query = random.vector(space_of(&graph));
+    let mut filter = |node: NodeId| node < 5;
     let hits = graph.search_filtered(query.view(), 10, 1000, &mut filter);
     assert_eq!(hits.len(), 5);
     assert_eq!(hits, graph.scan(query.view(), 10, &mut filter));
@@ -154,8 +156,8 @@ fn the_nodes_of_a_batch_are_linked_to_each_other() {
 
 #[test]
 fn repeated_vectors_share_a_node() {
-    let (space, mut random) =
-        (Space { dimensions: 16, quantization: Quantization::None }, Sequence(5));
+    let space = Space { dimensions: 16, quantization: Quantization::None };
+    let mut random = Sequence(5);
     let distinct: Vec<_> = (0..80).map(|_| random.vector(space)).collect();
     let vectors: Vec<_> = (0..1_600).map(|_| distinct[random.below(80) as usize].clone()).collect();
     let mut graph = Graph::new(space, 16);
@@ -171,7 +173,8 @@ fn recall_is_high_with_filters_of_any_selectivity() {
     let mut random = Sequence(6);
     let graph = build(Quantization::Q8, 600, &mut random);
     for period in [1, 2, 10, 60] {
-        let (mut filter, mut hits) = (|node: NodeId| node.is_multiple_of(period), 0);
+        let mut filter = |node: NodeId| node.is_multiple_of(period);
+        let mut hits = 0;
         for _ in 0..10 {
             let query = random.vector(space_of(&graph));
             let found = graph.search_filtered(query.view(), 40, usize::MAX, &mut filter);
@@ -188,8 +191,8 @@ fn recall_is_high_with_filters_of_any_selectivity() {
 #[test]
 fn recall_is_high_with_compression() {
     for metric in [Metric::L2, Metric::InnerProduct, Metric::Cosine] {
-        let (exact, mut random) =
-            (ExactSpace { dimensions: 32, element: Element::Float32, metric }, Sequence(7));
+        let exact = ExactSpace { dimensions: 32, element: Element::Float32, metric };
+        let mut random = Sequence(7);
         let mut value =
             |_| (f32::from(u16::try_from(random.below(10_000)).unwrap()) / 1e4 - 0.4).to_le_bytes();
         let blobs: Vec<Vec<u8>> =
@@ -229,7 +232,8 @@ fn saved_links_restore_a_graph_and_impossible_ones_are_skipped() {
         }
     }
     for (node, layer) in lists() {
-        let (links, expected) = (graph.links(node, layer), saved.links(node, layer));
+        let links = graph.links(node, layer);
+        let expected = saved.links(node, layer);
         assert!(links.len() == expected.len() && expected.iter().all(|link| links.contains(link)));
     }
     assert_eq!(graph.entry, saved.entry);

@@ -40,7 +40,8 @@ pub(super) const INSERT: Command = Command {
         ..GROW
     },
     run: |cx, args| {
-        let (target, index) = ((args.key()?, text(args)?), integer(args)?);
+        let target = (args.key()?, text(args)?);
+        let index = integer(args)?;
         insert(cx, args, target, Some(index), &"json.arrinsert")
     },
     subcommands: &[],
@@ -131,7 +132,8 @@ fn insert(
 }
 
 fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, mut format) = (args.key()?, Format::Strings);
+    let key = args.key()?;
+    let mut format = Format::Strings;
     let has_format = args.left() > 1 && args.take_token("FORMAT");
     if has_format {
         format = Format::parse(text(args)?)?;
@@ -144,7 +146,8 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     // Redis ignores an index that is not an integer.
-    let (path, index) = (optional_path(args)?, integer(args).unwrap_or(-1));
+    let path = optional_path(args)?;
+    let index = integer(args).unwrap_or(-1);
     if Path::is_legacy(path) && format != Format::Strings {
         return Err(JsonError::LegacyFormat.into());
     }
@@ -183,7 +186,10 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn trim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path, start, stop) = (args.key()?, text(args)?, integer(args)?, integer(args)?);
+    let key = args.key()?;
+    let path = text(args)?;
+    let start = integer(args)?;
+    let stop = integer(args)?;
     let changes = Changes::new(args.request(), path);
     let update = Update { event: &"json.arrtrim", moves_items: true, changes };
     let results = update.run(cx, (key, path), |target, plan| {
@@ -198,9 +204,12 @@ fn trim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn index(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path, value) = (args.key()?, text(args)?, text(args)?);
+    let key = args.key()?;
+    let path = text(args)?;
+    let value = text(args)?;
     let mut bound = || if args.left() > 0 { integer(args) } else { Ok(0) };
-    let (start, stop) = (bound()?, bound()?);
+    let start = bound()?;
+    let stop = bound()?;
     if args.left() > 0 {
         return Err(arity(args));
     }
@@ -210,7 +219,8 @@ fn index(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     // A path can match the same array many times.
     cx.budget.spend(matches.iter().map(|value| value.size() / 8).sum())?;
     let mut indexes = matches.into_iter().map(|value| {
-        let (array, needle) = (value.array()?, needle.root());
+        let array = value.array()?;
+        let needle = needle.root();
         let len = array.len();
         let start = position(start, len, len.saturating_sub(1));
         let end = if stop == 0 { len } else { position(stop, len, len) };

@@ -66,8 +66,10 @@ pub(super) const RESP: Command = Command {
 };
 
 fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, is_resp3) = (args.key()?, cx.reply.is_resp3());
-    let (mut style, mut format) = (Style::default(), Format::String);
+    let key = args.key()?;
+    let is_resp3 = cx.reply.is_resp3();
+    let mut style = Style::default();
+    let mut format = Format::String;
     let mut paths = SmallVec::<[&str; 4]>::new();
     while args.left() > 0 {
         if args.take_token("INDENT") {
@@ -95,7 +97,8 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.null();
         return Ok(());
     };
-    let (reply, budget) = (&mut cx.reply, &mut Budget::for_request(cx.budget, root));
+    let reply = &mut cx.reply;
+    let budget = &mut Budget::for_request(cx.budget, root);
     if is_resp3 && format != Format::String {
         reply.array(paths.len());
         for path in paths {
@@ -145,9 +148,11 @@ fn several_paths(
     let distinct = paths.iter().filter(|&&text| seen.insert(text));
     let queries: Vec<_> =
         distinct.filter_map(|text| Some((text, Query::parse(text).ok()?))).collect();
-    let (budget, mut members) = (&mut Budget::for_request(request, root), Vec::new());
+    let budget = &mut Budget::for_request(request, root);
+    let mut members = Vec::new();
     for (text, query) in &queries {
-        let (outcome, is_legacy) = (query.evaluate(root, budget)?, is_legacy && query.is_legacy());
+        let outcome = query.evaluate(root, budget)?;
+        let is_legacy = is_legacy && query.is_legacy();
         if is_legacy && outcome.values().is_empty() {
             return Err(JsonError::NoPath.into());
         }
@@ -186,7 +191,8 @@ fn mget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn resp(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path) = (args.key()?, optional_path(args)?);
+    let key = args.key()?;
+    let path = optional_path(args)?;
     let Some(root) = store::read(&mut cx.keys, key)? else {
         cx.reply.null();
         return Ok(());

@@ -80,7 +80,8 @@ fn first<'a>(
 }
 
 fn type_of(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path) = (args.key()?, optional_path(args)?);
+    let key = args.key()?;
+    let path = optional_path(args)?;
     let root = store::read(&mut cx.keys, key)?;
     if cx.reply.is_resp3() {
         cx.reply.array(1);
@@ -106,7 +107,8 @@ fn lengths(
     len: fn(Value<'_>) -> Option<usize>,
     wrong_type: JsonError,
 ) -> CommandResult {
-    let (key, path) = (args.key()?, optional_path(args)?);
+    let key = args.key()?;
+    let path = optional_path(args)?;
     match (store::read(&mut cx.keys, key)?, Path::is_legacy(path)) {
         (None, true) => cx.reply.null(),
         (None, false) => return Err(JsonError::NoKey.into()),
@@ -156,7 +158,8 @@ fn objects(
     (no_key, wrong_type): (JsonError, JsonError),
     write: fn(&mut Writer<'_>, Container<'_>),
 ) -> CommandResult {
-    let (key, path) = (args.key()?, optional_path(args)?);
+    let key = args.key()?;
+    let path = optional_path(args)?;
     let root = store::read(&mut cx.keys, key)?;
     if Path::is_legacy(path) {
         match first(cx.budget, root, path)? {
@@ -188,7 +191,8 @@ fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !subcommand.eq_ignore_ascii_case("MEMORY") {
         return Err(JsonError::Subcommand.into());
     }
-    let (key, path) = (args.next().ok_or_else(|| arity(args))?, optional_path(args)?);
+    let key = args.next().ok_or_else(|| arity(args))?;
+    let path = optional_path(args)?;
     let matches =
         store::read(&mut cx.keys, key)?.map(|root| select(cx.budget, root, path)).transpose()?;
     if Path::is_legacy(path) {

@@ -48,10 +48,12 @@ pub(super) const CLEAR: Command = Command {
 };
 
 fn del(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path) = (args.key()?, optional_path(args)?);
+    let key = args.key()?;
+    let path = optional_path(args)?;
     let exists = store::peek(&mut cx.keys, key)?.is_some();
     let mut count = usize::from(exists && Path::is_root(path));
-    let (mut locations, mut changes) = (Vec::new(), Changes::new(args.request(), path));
+    let mut locations = Vec::new();
+    let mut changes = Changes::new(args.request(), path);
     if exists && !Path::is_root(path) {
         locations = locate(cx, key, path)?;
         retain_outermost(&mut locations);
@@ -84,8 +86,10 @@ fn clear(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 2 {
         return Err(arity(args));
     }
-    let (key, path) = (args.key()?, optional_path(args)?);
-    let (locations, mut count) = (locate(cx, key, path)?, 0);
+    let key = args.key()?;
+    let path = optional_path(args)?;
+    let locations = locate(cx, key, path)?;
+    let mut count = 0;
     let mut changes = Changes::new(args.request(), path);
     let is_edited = store::update(&mut cx.keys, key, &locations, |target, plan| {
         let mut empty = Vec::new();

@@ -86,7 +86,8 @@ fn calculate(
     event: &'static &'static str,
     operation: Operation,
 ) -> CommandResult {
-    let (key, path) = (args.key()?, text(args)?);
+    let key = args.key()?;
+    let path = text(args)?;
     // An invalid operand is an error only if the path matches a number.
     let operand = Document::parse(text(args)?, None).map_err(JsonError::Argument);
     let operand = operand.and_then(|operand| match operand.root() {
@@ -167,7 +168,8 @@ fn result(
 }
 
 fn toggle(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path) = (args.key()?, text(args)?);
+    let key = args.key()?;
+    let path = text(args)?;
     let changes = Changes::new(args.request(), path);
     let update = Update { event: &"json.toggle", moves_items: false, changes };
     let results = update.run(cx, (key, path), |target, plan| {
@@ -184,7 +186,8 @@ fn toggle(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn strappend(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path) = (args.key()?, if args.left() > 1 { text(args)? } else { "." });
+    let key = args.key()?;
+    let path = if args.left() > 1 { text(args)? } else { "." };
     let tail = Document::parse(text(args)?, None);
     let changes = Changes::new(args.request(), path);
     let update = Update { event: &"json.strappend", moves_items: false, changes };

@@ -186,8 +186,12 @@ fn finish(cx: &mut Context<'_>, key: &[u8], is_stored: bool, event: &'static &'s
 }
 
 fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path, value) = (args.key()?, text(args)?, text(args)?);
-    let (mut condition, mut bson, mut precision) = (Condition::Always, false, None);
+    let key = args.key()?;
+    let path = text(args)?;
+    let value = text(args)?;
+    let mut condition = Condition::Always;
+    let mut bson = false;
+    let mut precision = None;
     while args.left() > 0 {
         if condition == Condition::Always && args.take_token("NX") {
             condition = Condition::IfAbsent;
@@ -232,12 +236,15 @@ fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !args.left().is_multiple_of(3) {
         return Err(arity(args));
     }
-    let (mut writes, mut growth, mut copied_bytes) =
-        (Vec::with_capacity(args.left() / 3), 0_usize, 0);
+    let mut writes = Vec::with_capacity(args.left() / 3);
+    let mut growth = 0_usize;
+    let mut copied_bytes = 0;
     // Another primary repeats the edits of each key on their own.
-    let (request, mut is_verbatim) = (args.request(), !cx.keys.is_recording());
+    let request = args.request();
+    let mut is_verbatim = !cx.keys.is_recording();
     while let Some(key) = args.next() {
-        let (root, path) = (store::peek(&mut cx.keys, key)?, text(args)?);
+        let root = store::peek(&mut cx.keys, key)?;
+        let path = text(args)?;
         is_verbatim &= is_portable(path);
         let destinations = if Path::is_root(path) {
             None
@@ -285,7 +292,9 @@ fn mset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, path, value) = (args.key()?, text(args)?, text(args)?);
+    let key = args.key()?;
+    let path = text(args)?;
+    let value = text(args)?;
     let mut bson = false;
     while args.take_token("FORMAT") {
         bson = is_bson(args)?;
@@ -301,10 +310,12 @@ fn merge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         finish(cx, key, true, &"json.merge");
         return Ok(());
     };
-    let (patch, budget) = (document.root(), budget(cx.budget, cx.session.is_replaying, root));
+    let patch = document.root();
+    let budget = budget(cx.budget, cx.session.is_replaying, root);
     let destinations = Destinations::find(root, path, Condition::Always, budget)?;
     destinations.check(cx, patch)?;
-    let (depth, mut is_merged) = (patch.depth(), false);
+    let depth = patch.depth();
+    let mut is_merged = false;
     let mut changes = Changes::new(args.request(), path);
     if destinations.name.is_some() {
         is_merged = destinations.store(cx, key, patch, changes)?;
@@ -350,7 +361,8 @@ fn plan_merge<'a>(plan: &mut Plan<'a>, location: &mut Location, old: Value<'_>, 
 fn without_nulls(patch: Value<'_>) -> Document {
     fn push(out: &mut Vec<u8>, patch: Value<'_>) {
         let Value::Object(object) = patch else { return packed::push_value(out, patch) };
-        let (start, mut count) = (packed::open(out), 0);
+        let start = packed::open(out);
+        let mut count = 0;
         for (name, value) in object.items().filter(|(_, value)| *value != Value::Null) {
             packed::push_name(out, name);
             push(out, value);

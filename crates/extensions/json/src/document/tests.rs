@@ -80,12 +80,16 @@ fn text(document: &Document) -> String {
 
 /// Makes the same random edit to both.
 fn edit(model: &mut Model, document: &mut Document, random: &mut Random, name: String) {
-    let (new, mut location) = (Model::random(random, 2), Location::new());
+    let new = Model::random(random, 2);
+    let mut location = Location::new();
     let parsed = Document::parse(&new.text(), None).unwrap();
-    let (values, tail, added) = ([parsed.root()], "x".repeat(below(random, 5000)), name.clone());
+    let values = [parsed.root()];
+    let tail = "x".repeat(below(random, 5000));
+    let added = name.clone();
     let edit = match (model.descend(random, &mut location), random.below(8)) {
         (Model::Array(all), 1..) => {
-            let (start, count) = (below(random, all.len() + 1), below(random, 2));
+            let start = below(random, all.len() + 1);
+            let count = below(random, 2);
             let removed = if random.one_in(6) { below(random, 300) } else { below(random, 2) };
             let range = start..all.len().min(start + removed);
             all.splice(range.clone(), vec![new; count]);
@@ -119,7 +123,8 @@ fn edits_match_a_model_and_leave_copies_unchanged() {
         let mut model = Model::Array(vec![Model::random(random, 2), Model::random(random, 2)]);
         let mut document = Document::parse(&model.text(), None).unwrap();
         for round in 0..12 {
-            let (copy, before) = (document.clone(), model.text());
+            let copy = document.clone();
+            let before = model.text();
             for step in 0..10 {
                 edit(&mut model, &mut document, random, format!("n{round}-{step}"));
             }

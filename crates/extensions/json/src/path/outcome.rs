@@ -92,7 +92,8 @@ pub(super) fn array_of<'a>(
     budget: &mut Budget<'_>,
 ) -> Result<Document, BudgetExceeded> {
     let mut out = Vec::new();
-    let (start, mut count) = (packed::open(&mut out), 0);
+    let start = packed::open(&mut out);
+    let mut count = 0;
     for value in values {
         budget.spend(value.size())?;
         packed::push_value(&mut out, value);

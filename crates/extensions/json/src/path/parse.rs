@@ -164,7 +164,8 @@ impl<'a> Parser<'a> {
             Ok(Segment::Wildcard)
         } else if self.accept("[") {
             self.peek();
-            let (before, segment) = (*self, self.selector()?);
+            let before = *self;
+            let segment = self.selector()?;
             match segment {
                 _ if self.accept("]") => Ok(segment),
                 Segment::Filter(_) => Err(self.expected(AFTER_OPERAND)),
@@ -233,7 +234,8 @@ impl<'a> Parser<'a> {
     /// Parses a quoted string, in which only the quote and the backslash can be escaped.
     fn string(&mut self) -> Option<Name> {
         let quote = self.peek().filter(|byte| matches!(byte, b'"' | b'\''))?;
-        let (start, mut name) = (self.at, Name::new());
+        let start = self.at;
+        let mut name = Name::new();
         self.at += 1;
         // Redis drops the spaces that follow the opening quote.
         self.peek();

@@ -63,7 +63,8 @@ impl Relation {
                 })
             }
             Relation::SubsetOf | Relation::AnyOf | Relation::NoneOf => {
-                let (lefts, rights) = (left.sets(budget)?, right.sets(budget)?);
+                let lefts = left.sets(budget)?;
+                let rights = right.sets(budget)?;
                 any_pair(&lefts, &rights, |left, right| self.relates_sets(left, right, budget))
             }
             _ => any_pair(&left.values(), &right.values(), |&a, &b| self.relates(a, b, budget)),

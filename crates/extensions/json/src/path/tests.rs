@@ -9,7 +9,8 @@ const SHOP: &str = r#"{"tax":2,"name":"café","sizes":[4,1,7],"none":[],"a~":1,"
     {"id":2,"price":2.5,"tags":[],"size":"L"},{"id":3,"tags":["blue"]}]}"#;
 
 fn evaluate(document: &str, query: &Query) -> Result<String, BudgetExceeded> {
-    let (document, mut values) = (Document::parse(document, None).unwrap(), Vec::new());
+    let document = Document::parse(document, None).unwrap();
+    let mut values = Vec::new();
     let budget = &mut Budget::for_document(document.root());
     query.for_each(document.root(), budget, |value| values.push(value.to_json()))?;
     Ok(String::from_utf8(values.join(&b',')).unwrap())

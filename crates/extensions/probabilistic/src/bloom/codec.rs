@@ -91,7 +91,9 @@ impl Bloom {
         let header = &mut header;
         let items = u64::from_le_bytes(take(header)?);
         let mut word = || take(header).map(u32::from_le_bytes);
-        let (count, options, expansion) = (word()?, word()?, word()?);
+        let count = word()?;
+        let options = word()?;
+        let expansion = word()?;
         let layers: Vec<_> = (0..count).map(|_| layer_header(header)).collect::<Option<_>>()?;
         let counts = layers.iter().map(|&(_, items)| items);
         if !header.is_empty() || !is_consistent(options, items, counts) {
@@ -115,7 +117,9 @@ impl Bloom {
 /// Reads the shape of a layer and its number of items.
 fn layer_header(header: &mut &[u8]) -> Option<(Shape, u64)> {
     let mut word = || take(header).map(u64::from_le_bytes);
-    let (bytes, bits, items) = (word()?, word()?, word()?);
+    let bytes = word()?;
+    let bits = word()?;
+    let items = word()?;
     let shape = Shape {
         bits,
         error_rate: f64::from_le_bytes(take(header)?),
@@ -136,7 +140,8 @@ fn is_consistent(options: u32, items: u64, mut counts: impl ExactSizeIterator<It
 }
 
 fn load(fields: &mut FieldReader<'_>, version: u16) -> Result<ExtensionRef, DecodeError> {
-    let (items, count) = (fields.unsigned()?, fields.unsigned()?);
+    let items = fields.unsigned()?;
+    let count = fields.unsigned()?;
     let options = if version >= 2 { narrow(fields.unsigned())? } else { 0 };
     let expansion = if version >= 4 { narrow(fields.unsigned())? } else { 2 };
     let mut bloom = Bloom::without_layers(options, expansion);
@@ -148,13 +153,16 @@ fn load(fields: &mut FieldReader<'_>, version: u16) -> Result<ExtensionRef, Deco
 }
 
 fn load_layer(fields: &mut FieldReader<'_>, version: u16) -> Result<Layer, DecodeError> {
-    let (capacity, error_rate) = (fields.unsigned()?, fields.double()?);
-    let (hashes, bits_per_item) = (narrow(fields.unsigned())?, fields.double()?);
+    let capacity = fields.unsigned()?;
+    let error_rate = fields.double()?;
+    let hashes = narrow(fields.unsigned())?;
+    let bits_per_item = fields.double()?;
     let (bits, bits_log2) = match version {
         0 => (Shape::implied_bits(capacity, bits_per_item), 0),
         _ => (fields.unsigned()?, narrow(fields.unsigned())?),
     };
     let shape = Shape { capacity, error_rate, hashes, bits_per_item, bits, bits_log2 };
-    let (table, items) = (Chunks::copy_of(&fields.bytes()?), fields.unsigned()?);
+    let table = Chunks::copy_of(&fields.bytes()?);
+    let items = fields.unsigned()?;
     shape.is_valid(table.len() as u64).then_some(Layer { shape, items, table }).ok_or(INVALID)
 }

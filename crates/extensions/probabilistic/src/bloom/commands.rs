@@ -283,7 +283,8 @@ fn create(cx: &mut Context<'_>, key: &[u8], options: Options) -> CommandResult {
 }
 
 fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, item) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let item = args.bytes()?;
     let budget = cx.budget;
     let add = |cx: &mut Context<'_>| {
         cx.keys.edit_extension(key, |bloom: &mut Bloom| bloom.add(item, budget))
@@ -350,7 +351,8 @@ fn add_items(
     } else if is_new {
         create(cx, key, options)?;
     }
-    let (budget, mut results) = (cx.budget, Vec::with_capacity(items.left()));
+    let budget = cx.budget;
+    let mut results = Vec::with_capacity(items.left());
     cx.keys.edit_extension(key, |bloom: &mut Bloom| {
         for item in items.arguments() {
             results.push(bloom.add(item, budget));
@@ -452,7 +454,8 @@ fn scan_dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn load_chunk(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let (cursor, chunk) = (integer(args).ok_or(BloomError::LoadCursor)?, args.bytes()?);
+    let cursor = integer(args).ok_or(BloomError::LoadCursor)?;
+    let chunk = args.bytes()?;
     let Some(bloom) = filter::peek::<Bloom>(cx, key)? else {
         if cursor != 1 {
             return Err(FilterError::NotFound.into());

@@ -52,7 +52,8 @@ impl Shape {
     pub(super) fn new(mut capacity: u64, error_rate: f64, is_rounded: bool) -> Option<Shape> {
         let bits_per_item = -error_rate.ln() / LN_2_SQUARED;
         let needed = capacity as f64 * bits_per_item;
-        let (mut bits, mut bits_log2) = ((needed as u64).max(1), 0);
+        let mut bits = (needed as u64).max(1);
+        let mut bits_log2 = 0;
         if is_rounded {
             bits_log2 = bits.ilog2() as u8 + 1;
             bits = 1_u64.checked_shl(bits_log2.into())?;

@@ -138,7 +138,8 @@ fn create_by_probability(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandRe
     let mut fraction = |name| {
         double(args).filter(|&number| is_probability(number)).ok_or(SketchError::Invalid(name))
     };
-    let (error, probability) = (fraction("overestimation value")?, fraction("prob value")?);
+    let error = fraction("overestimation value")?;
+    let probability = fraction("prob value")?;
     let width = (2.0 / error).ceil() as usize;
     let depth = ((probability as f32).log10() / 0.5_f32.log10()).ceil() as usize;
     create(cx, key, width, depth)?;

@@ -101,8 +101,10 @@ fn table_len(width: usize, depth: usize) -> Option<usize> {
 }
 
 fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeError> {
-    let (width, depth) = (narrow(fields.unsigned())?, narrow(fields.unsigned())?);
-    let (total, counters) = (fields.unsigned()?, fields.bytes()?);
+    let width = narrow(fields.unsigned())?;
+    let depth = narrow(fields.unsigned())?;
+    let total = fields.unsigned()?;
+    let counters = fields.bytes()?;
     if table_len(width, depth) != Some(counters.len()) {
         return Err(DecodeError("count-min sketch whose counters do not match its dimensions"));
     }

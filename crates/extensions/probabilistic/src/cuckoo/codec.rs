@@ -79,7 +79,10 @@ impl Cuckoo {
     /// Creates a filter with empty tables from the header of a dump.
     pub(super) fn from_header(mut header: &[u8], budget: &Budget<'_>) -> Option<Cuckoo> {
         let mut long = || take(&mut header).map(u64::from_le_bytes);
-        let (items, buckets, deletions, count) = (long()?, long()?, long()?, long()?);
+        let items = long()?;
+        let buckets = long()?;
+        let deletions = long()?;
+        let count = long()?;
         let mut short = || take(&mut header).map(u16::from_le_bytes);
         let bucket_size = short()?.try_into().ok()?;
         let shape = Shape { buckets, bucket_size, moves_max: short()?, expansion: short()? };
@@ -98,10 +101,11 @@ impl Cuckoo {
 }
 
 fn load(fields: &mut FieldReader<'_>, version: u16) -> Result<ExtensionRef, DecodeError> {
-    let (count, buckets, items) =
-        (narrow(fields.unsigned())?, fields.unsigned()?, fields.unsigned()?);
-    let (mut deletions, mut shape) =
-        (0, Shape { buckets, bucket_size: 2, moves_max: 20, expansion: 1 });
+    let count = narrow(fields.unsigned())?;
+    let buckets = fields.unsigned()?;
+    let items = fields.unsigned()?;
+    let mut deletions = 0;
+    let mut shape = Shape { buckets, bucket_size: 2, moves_max: 20, expansion: 1 };
     if version >= 4 {
         deletions = fields.unsigned()?;
         shape.bucket_size = narrow(fields.unsigned())?;

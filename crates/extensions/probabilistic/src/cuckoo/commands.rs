@@ -220,7 +220,8 @@ fn reserve(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() % 2 == 1 {
         return Err(arity_error(args));
     }
-    let (key, capacity) = (args.key()?, integer(args).ok_or(FilterError::Capacity)?);
+    let key = args.key()?;
+    let capacity = integer(args).ok_or(FilterError::Capacity)?;
     let option = |token: &'static str, setting: &Setting| {
         let Some(mut rest) = after(args, token) else { return Ok(setting.get(cx)) };
         match integer(&mut rest) {
@@ -269,7 +270,8 @@ struct Options {
 }
 
 fn add<const IS_UNIQUE: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, options) = (args.key()?, Options { is_unique: IS_UNIQUE, ..Options::default() });
+    let key = args.key()?;
+    let options = Options { is_unique: IS_UNIQUE, ..Options::default() };
     match add_items(cx, key, args, options)?.first() {
         Some(Insertion::Full) => return Err(CuckooError::Full.into()),
         Some(Insertion::OutOfMemory) => return Err(CuckooError::Growth.into()),
@@ -279,7 +281,8 @@ fn add<const IS_UNIQUE: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) -> Comm
 }
 
 fn insert<const IS_UNIQUE: bool>(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, mut options) = (args.key()?, Options { is_unique: IS_UNIQUE, ..Options::default() });
+    let key = args.key()?;
+    let mut options = Options { is_unique: IS_UNIQUE, ..Options::default() };
     loop {
         // Redis recognizes an option by its first letter.
         match args.next().ok_or_else(|| arity_error(args))?.first().map(u8::to_ascii_lowercase) {
@@ -358,7 +361,8 @@ fn add_items(
 }
 
 fn count(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, item) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let item = args.bytes()?;
     let cuckoo = cx.keys.read_extension::<Cuckoo>(key).unwrap_or_default();
     let copies = cuckoo.map_or(0, |cuckoo| cuckoo.count(item));
     cx.reply.integer(copies.try_into().unwrap_or(i64::MAX));
@@ -366,7 +370,8 @@ fn count(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn delete(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, item) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let item = args.bytes()?;
     let result = cx.keys.edit_extension(key, |cuckoo: &mut Cuckoo| cuckoo.delete(item));
     cx.reply.boolean(result.unwrap_or_default().ok_or(CuckooError::DeleteWithoutFilter)?);
     cx.effects.changed_silently();
@@ -398,7 +403,9 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn debug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let cuckoo: &Cuckoo = cx.keys.read_extension(args.key()?)?.ok_or(FilterError::NotFound)?;
     let Shape { buckets, bucket_size, moves_max, expansion } = cuckoo.shape;
-    let (items, deletions, tables) = (cuckoo.items, cuckoo.deletions, cuckoo.tables.len());
+    let items = cuckoo.items;
+    let deletions = cuckoo.deletions;
+    let tables = cuckoo.tables.len();
     cx.reply.bulk(format!(
         "bktsize:{bucket_size} buckets:{buckets} items:{items} deletes:{deletions} filters:{tables} \
          max_iterations:{moves_max} expansion:{expansion}"

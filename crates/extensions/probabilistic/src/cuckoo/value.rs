@@ -110,7 +110,8 @@ impl Cuckoo {
             return Insertion::OverBudget;
         }
         *slots += 2 * self.tables.len() * usize::from(self.shape.bucket_size).max(SLOTS_PER_STEP);
-        let (probe, moves_max) = (Probe::of(item), self.shape.moves_max);
+        let probe = Probe::of(item);
+        let moves_max = self.shape.moves_max;
         if is_unique && self.matches(probe).next().is_some() {
             return Insertion::Exists;
         }

@@ -94,7 +94,8 @@ fn sort(centroids: &mut [Centroid]) {
             _ => {
                 let last = part.len() - 1;
                 part.swap(last / 2, last);
-                let (pivot, mut smaller) = (part[last].mean, 0);
+                let pivot = part[last].mean;
+                let mut smaller = 0;
                 for at in 0..last {
                     if part[at].mean < pivot {
                         part.swap(smaller, at);

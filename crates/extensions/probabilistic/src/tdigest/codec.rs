@@ -53,8 +53,10 @@ fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeErro
     let compression = compression.filter(|&number| number <= COMPRESSION_MAX).ok_or(INVALID)?;
     let (min, max) = (finite(fields.double()?)?, finite(fields.double()?)?);
     // Earlier releases could exceed the capacity with more than 2^53 observations.
-    let (_capacity, len) = (fields.unsigned()?, fields.unsigned()?);
-    let (buffered_len, merges) = (fields.unsigned()?, fields.unsigned()?);
+    let _capacity = fields.unsigned()?;
+    let len = fields.unsigned()?;
+    let buffered_len = fields.unsigned()?;
+    let merges = fields.unsigned()?;
     // The total weights follow from the centroids.
     let _ = (fields.double()?, fields.double()?);
     let mut centroids = Vec::new();

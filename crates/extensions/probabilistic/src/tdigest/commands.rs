@@ -428,7 +428,8 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     /// What Redis adds to the size of the centroids.
     const OVERHEAD_BYTES: u64 = 80;
     let digest: &Digest = cx.keys.read_extension(args.key()?)?.ok_or(DigestError::NotFound)?;
-    let (counters, capacity) = (digest.counters(), digest.capacity() as u64);
+    let counters = digest.counters();
+    let capacity = digest.capacity() as u64;
     let fields = [
         ("Compression", digest.compression.into()),
         ("Capacity", capacity),

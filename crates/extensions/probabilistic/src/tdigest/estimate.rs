@@ -25,8 +25,9 @@ impl Distribution<'_> {
             [first, .., last] => (first, last),
         };
         let rank = fraction * self.total;
-        let (from_top, first_half, last_half) =
-            (self.total - rank, first.mass() / 2.0, last.mass() / 2.0);
+        let from_top = self.total - rank;
+        let first_half = first.mass() / 2.0;
+        let last_half = last.mass() / 2.0;
         if rank < 1.0 {
             return self.min;
         } else if rank < first_half {
@@ -97,7 +98,9 @@ impl Distribution<'_> {
             return only.mean;
         }
         let (start, end) = ((self.total * low).floor(), (self.total * high).ceil());
-        let (mut below, mut sum, mut weight) = (0.0, 0.0, 0.0);
+        let mut below = 0.0;
+        let mut sum = 0.0;
+        let mut weight = 0.0;
         for centroid in self.centroids {
             let after_start = centroid.mass() - (start - below).clamp(0.0, centroid.mass());
             let included = after_start.min((end - below).max(0.0));

@@ -43,7 +43,8 @@ impl ExtensionValue for TopK {
         }
         write(Field::Double(decay));
         self.buckets.save(write);
-        let (mut heap, mut padding) = (Vec::new(), self.draws);
+        let mut heap = Vec::new();
+        let mut padding = self.draws;
         for Entry { fingerprint, count, item } in self.heap.entries() {
             let len = item.as_ref().map_or(0, |item| item.len().try_into().unwrap_or(u32::MAX));
             let words = [*fingerprint, len, 0, 0, *count, std::mem::take(&mut padding)];
@@ -62,9 +63,12 @@ impl ExtensionValue for TopK {
 
 fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeError> {
     let mut dimension = || narrow::<u32>(fields.unsigned());
-    let (k, width, depth) = (dimension()?, dimension()?, dimension()?);
+    let k = dimension()?;
+    let width = dimension()?;
+    let depth = dimension()?;
     let shape = Shape { k, width, depth, decay: fields.double()? };
-    let (buckets, heap) = (Chunks::copy_of(&fields.bytes()?), fields.bytes()?);
+    let buckets = Chunks::copy_of(&fields.bytes()?);
+    let heap = fields.bytes()?;
     if [k, width, depth].contains(&0)
         || !Shape::is_decay(shape.decay)
         || buckets.len() as u64 != shape.table_len()
@@ -72,7 +76,8 @@ fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeErro
     {
         return Err(INVALID);
     }
-    let (mut entries, mut draws) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut draws = 0;
     for words in heap.as_chunks::<4>().0.as_chunks::<ENTRY_WORDS>().0 {
         // The stored length is ignored, because Redis saves an item only up to its first zero byte.
         let [fingerprint, _, _, _, count, padding] = words.map(u32::from_le_bytes);

@@ -164,7 +164,8 @@ fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() % 2 == 1 {
         return Err(arity_error(args));
     }
-    let (len, mut increments) = (args.left() / 2, Vec::new());
+    let len = args.left() / 2;
+    let mut increments = Vec::new();
     while let (Some(item), Some(increment)) = (args.next(), integer(args))
         && let Ok(increment @ 0..=INCREMENT_MAX) = u32::try_from(increment)
     {
@@ -219,7 +220,8 @@ fn count(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, option) = (args.key()?, args.next());
+    let key = args.key()?;
+    let option = args.next();
     // Redis accepts any prefix of the option.
     let is_valid = |text: &[u8]| b"WITHCOUNT".starts_with(&text.to_ascii_uppercase());
     if args.left() > 0 {

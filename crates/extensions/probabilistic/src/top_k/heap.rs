@@ -70,7 +70,8 @@ impl Heap {
 
     /// Moves an entry below its smaller children. In the first step only, it also passes an equal child.
     fn sift_down(&mut self, start: usize) {
-        let (mut at, count) = (start, self.entries[start].count);
+        let mut at = start;
+        let count = self.entries[start].count;
         loop {
             let children = (2 * at + 1..self.entries.len()).take(2);
             let Some(child) = children.min_by_key(|&child| self.entries[child].count) else {

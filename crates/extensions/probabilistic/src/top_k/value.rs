@@ -112,7 +112,8 @@ impl TopK {
         increment: u32,
         budget: Option<&Budget<'_>>,
     ) -> Result<Option<Arc<[u8]>>, Exceeded> {
-        let (fingerprint, mut count) = (murmur32(item, FINGERPRINT_SEED), 0);
+        let fingerprint = murmur32(item, FINGERPRINT_SEED);
+        let mut count = 0;
         for at in self.shape.buckets_of(item) {
             let draws = self.draws;
             count = count.max(self.add_to_bucket(at, fingerprint, increment));

@@ -36,10 +36,11 @@ pub(super) struct Groups {
 /// Divides `documents` into classes with equal codes in all `columns`. Returns the class of each document, and the first
 /// document of each class.
 fn classify(columns: &[&Integers], documents: &[DocId]) -> (Vec<DocId>, Vec<DocId>) {
-    let (mut classes, mut firsts) =
-        (vec![0; documents.len()], documents.iter().copied().take(1).collect::<Vec<_>>());
+    let mut classes = vec![0; documents.len()];
+    let mut firsts = documents.iter().copied().take(1).collect::<Vec<_>>();
     for column in columns {
-        let (mut dense, mut sparse) = (Vec::new(), AHashMap::new());
+        let mut dense = Vec::new();
+        let mut sparse = AHashMap::new();
         firsts.clear();
         column.gather(documents, |at, code| {
             let class = if classes[at] == 0 && code < DENSE_CODES {
@@ -181,8 +182,8 @@ impl Groups {
             }
             all
         };
-        let (results, mut row): (Vec<_>, _) =
-            (inputs.into_iter().map(reduce).collect(), vec![Value::Missing; sources.len()]);
+        let results: Vec<_> = inputs.into_iter().map(reduce).collect();
+        let mut row = vec![Value::Missing; sources.len()];
         for (class, &document) in firsts.iter().enumerate() {
             let hit = Hit { position: Position { part, document }, score: 0.0 };
             reader.fill(

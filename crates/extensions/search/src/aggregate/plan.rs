@@ -62,7 +62,8 @@ impl<'a> Clauses<'a> {
                 self.all.push(Clause::Apply(text, arguments.alias()?.unwrap_or(text)));
             }
             b"GROUPBY" => {
-                let (keys, mut reducers) = (arguments.counted("GROUPBY")?, Vec::new());
+                let keys = arguments.counted("GROUPBY")?;
+                let mut reducers = Vec::new();
                 while arguments.take("REDUCE") {
                     let name = arguments.word("REDUCE")?;
                     reducers.push((name, arguments.counted(&show(name))?, arguments.alias()?));
@@ -222,10 +223,9 @@ impl<'a> Planner<'a> {
     }
 
     fn group(&mut self, keys: Arguments<'_>, reduces: Vec<Reduce<'_>>) -> Result<Step> {
-        let (mut names, mut grouping) = (
-            Vec::new(),
-            Grouping { keys: Vec::new(), reducers: Vec::new(), groups_max: self.groups_max },
-        );
+        let mut names = Vec::new();
+        let mut grouping =
+            Grouping { keys: Vec::new(), reducers: Vec::new(), groups_max: self.groups_max };
         for key in keys.0 {
             let Some(name) = key.strip_prefix(b"@") else {
                 return Code::Argument.fail(format_args!(

@@ -98,8 +98,9 @@ impl Pipeline {
             }
             _ => Sink::Rows(Window::ALL),
         };
-        let (parts, pending, ready) =
-            (reader.matcher.view.part_numbers(), VecDeque::new(), VecDeque::new());
+        let parts = reader.matcher.view.part_numbers();
+        let pending = VecDeque::new();
+        let ready = VecDeque::new();
         Progress {
             parts,
             pending,
@@ -186,7 +187,8 @@ impl Pipeline {
             return self.search_part(progress, reader);
         }
         reader.expect(progress.pending.len());
-        let (clock, mut row) = (reader.matcher.clock, Row::new());
+        let clock = reader.matcher.clock;
+        let mut row = Row::new();
         for hit in progress.pending.drain(..count.min(progress.pending.len())) {
             if !self.begin_row(hit, reader, &mut row)? {
                 progress.rejected += 1;
@@ -240,7 +242,8 @@ impl Pipeline {
     /// Reads the columns that the leading steps and the sink need, and runs those steps. Returns whether the row remains.
     #[inline]
     fn begin_row(&self, hit: Hit, reader: &Reader<'_>, row: &mut Row) -> Result<bool> {
-        let (own, clock) = (self.split().0, reader.matcher.clock);
+        let own = self.split().0;
+        let clock = reader.matcher.clock;
         row.resize(self.sources.len(), Value::Missing);
         reader.fill(hit, self.inputs.iter().map(|&column| (&self.sources[column], column)), row)?;
         clock.spend(STEP_WORK * (1 + own.len()))?;

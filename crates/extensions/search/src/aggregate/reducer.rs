@@ -141,7 +141,8 @@ impl Reducer {
             "HLL_SUM" => Reducer::SketchCount(property()?),
             "TOLIST" => Reducer::ToList(property()?),
             "QUANTILE" => {
-                let (column, fraction) = (property()?, list.within(what, 0.0, 1.0)?);
+                let column = property()?;
+                let fraction = list.within(what, 0.0, 1.0)?;
                 // The resolution of Redis's estimate.
                 list.next();
                 Reducer::Quantile(column, fraction)
@@ -179,7 +180,9 @@ impl Reducer {
     }
 
     fn parse_collect(list: &mut Arguments<'_>, columns: &mut dyn Columns) -> Result<Reducer> {
-        let (mut outputs, mut keys, mut window) = (None, Vec::new(), None);
+        let mut outputs = None;
+        let mut keys = Vec::new();
+        let mut window = None;
         loop {
             if list.take("FIELDS") {
                 outputs = Some(if list.take("*") {

@@ -26,7 +26,8 @@ pub(super) fn estimate<'a>(sketches: impl Iterator<Item = &'a Value>) -> Value {
     for registers in sketches.filter_map(|sketch| sketch.as_text()?.strip_prefix(&HEADER)) {
         union.iter_mut().zip(registers).for_each(|(own, other)| *own = (*own).max(*other));
     }
-    let (count, empty) = (REGISTERS as f64, union.iter().filter(|&&rank| rank < 1).count() as f64);
+    let count = REGISTERS as f64;
+    let empty = union.iter().filter(|&&rank| rank < 1).count() as f64;
     let sum: f64 = union.iter().map(|&rank| (-f64::from(rank)).exp2()).sum();
     // The constants are those of Flajolet et al., "HyperLogLog".
     let raw = 0.7213 / (1.0 + 1.079 / count) * count * count / sum;

@@ -52,7 +52,8 @@ impl Aggregation {
 
     /// Returns a test for whether this share of the timeout has passed.
     fn deadline(&self, divisor: u64) -> impl Fn() -> bool + use<> {
-        let (began_us, limit_us) = (monotonic_us(), self.timeout_ms.saturating_mul(1000) / divisor);
+        let began_us = monotonic_us();
+        let limit_us = self.timeout_ms.saturating_mul(1000) / divisor;
         move || limit_us > 0 && monotonic_us().saturating_sub(began_us) > limit_us
     }
 }
@@ -64,13 +65,14 @@ impl Stream {
         let reader = Reader::new(run, &snapshot, &aggregation.selection, &plan);
         let mut progress = aggregation.pipeline.start(&reader, aggregation.counts, true);
         // If counting takes long, the total grows with the pages.
-        let (is_over, counts) =
-            (aggregation.deadline(4), aggregation.counts && progress.is_streaming());
+        let is_over = aggregation.deadline(4);
+        let counts = aggregation.counts && progress.is_streaming();
         for part in snapshot.0.part_numbers().take_while(|_| counts && !is_over()) {
             progress.expected += reader.matcher.count(&plan, part)?;
         }
         drop(reader);
-        let (aggregation, scope) = (Arc::clone(aggregation), Arc::clone(run.scope));
+        let aggregation = Arc::clone(aggregation);
+        let scope = Arc::clone(run.scope);
         Ok(Box::new(Stream { aggregation, snapshot, plan, progress, scope, now: run.now }))
     }
 
@@ -99,13 +101,11 @@ impl Stream {
     /// Returns the next `count` rows as a reply shows them, or fewer after half of the timeout. The whole timeout applies to
     /// each unit of work.
     pub(crate) fn read(&mut self, run: &Run<'_>, count: usize) -> Result<Vec<Value>> {
-        let (Aggregation { selection, pipeline, .. }, is_over) =
-            (&*self.aggregation, self.aggregation.deadline(2));
-        let (reader, progress, mut rows) = (
-            Reader::new(run, &self.snapshot, selection, &self.plan),
-            &mut self.progress,
-            Vec::new(),
-        );
+        let Aggregation { selection, pipeline, .. } = &*self.aggregation;
+        let is_over = self.aggregation.deadline(2);
+        let reader = Reader::new(run, &self.snapshot, selection, &self.plan);
+        let progress = &mut self.progress;
+        let mut rows = Vec::new();
         loop {
             run.clock.extend(1);
             for row in progress.ready.drain(..progress.ready.len().min(count - rows.len())) {
@@ -126,11 +126,10 @@ impl Stream {
         thread: Thread,
         count: usize,
     ) -> Result<Vec<Value>> {
-        let (scope, clock) = (
-            Arc::clone(&self.scope),
-            Clock::new(thread, self.aggregation.timeout_ms, monotonic_us(), budget),
-        );
-        let (node, warnings) = (budget.node(), RefCell::default());
+        let scope = Arc::clone(&self.scope);
+        let clock = Clock::new(thread, self.aggregation.timeout_ms, monotonic_us(), budget);
+        let node = budget.node();
+        let warnings = RefCell::default();
         let run = Run {
             node,
             index,

@@ -163,7 +163,8 @@ impl Catalog {
             }
             ("ALIASDEL", [_]) => unless_lenient(Error::Reply("Alias does not exist".into())),
             ("SYNUPDATE", [name, group, terms @ ..]) => {
-                let (mut definition, mut terms) = (self.copy_of(db, name)?, Arguments(terms));
+                let mut definition = self.copy_of(db, name)?;
+                let mut terms = Arguments(terms);
                 // Synonyms need no scan.
                 terms.take("SKIPINITIALSCAN");
                 for term in terms.0 {
@@ -223,8 +224,8 @@ impl Catalog {
         mut arguments: Arguments<'_>,
         is_lenient: bool,
     ) -> Result<Option<bool>> {
-        let (mut definition, skips_scan) =
-            (self.copy_of(db, name)?, arguments.take("SKIPINITIALSCAN"));
+        let mut definition = self.copy_of(db, name)?;
+        let skips_scan = arguments.take("SKIPINITIALSCAN");
         if !arguments.take("SCHEMA") {
             return Code::Argument.fail("ALTER must be followed by SCHEMA");
         }

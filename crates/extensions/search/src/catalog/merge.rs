@@ -64,7 +64,8 @@ pub(crate) fn encode_step((db, words): &Step) -> Bytes {
 impl Catalog {
     /// Returns the commands that turn `old` into this catalog.
     pub(crate) fn steps_from(&self, old: &Catalog) -> Vec<Step> {
-        let (mut steps, mut kept) = (Vec::new(), BTreeMap::new());
+        let mut steps = Vec::new();
+        let mut kept = BTreeMap::new();
         for (name @ (db, _), before) in &*old.definitions {
             if let Some(after) = self.definitions.get(name).filter(|after| after.extends(before)) {
                 steps.extend(
@@ -129,7 +130,8 @@ impl Catalog {
         let rank = |catalog: &Catalog| (catalog.version, catalog.encode());
         let (mut later, earlier) =
             if rank(&self) >= rank(&other) { (self, other) } else { (other, self) };
-        let (own, theirs) = (later.version, earlier.version);
+        let own = later.version;
+        let theirs = earlier.version;
         if own.history == theirs.history && own.number > theirs.number {
             return later;
         }

@@ -33,9 +33,12 @@ pub(super) struct Aggregate {
 
 impl Aggregate {
     pub(super) fn parse(target: &Target<'_>, mut arguments: Arguments<'_>) -> Result<Aggregate> {
-        let (text, mut common) = (arguments.word("query")?, target.common());
+        let text = arguments.word("query")?;
+        let mut common = target.common();
         let rows_max = settings::number(target.settings, settings::AGGREGATE_RESULTS);
-        let (mut clauses, mut cursor, mut adds_scores) = (Clauses::default(), None, false);
+        let mut clauses = Clauses::default();
+        let mut cursor = None;
+        let mut adds_scores = false;
         while let Some(word) = arguments.next() {
             match &word.to_ascii_uppercase()[..] {
                 b"ADDSCORES" => adds_scores = true,

@@ -27,7 +27,8 @@ fn name_and_id<'a>(args: &mut Args<'a>) -> std::result::Result<(&'a [u8], u64), 
 
 /// Takes the cursor `id` of a client, or with `is_shard` that of a shard.
 fn take(cx: &Context<'_>, id: u64, is_shard: bool) -> Result<Option<Cursor>> {
-    let (cursors, user) = (&State::of(cx.node)?.cursors, cx.session.info.login.name());
+    let cursors = &State::of(cx.node)?.cursors;
+    let user = cx.session.info.login.name();
     Ok((is_shard_id(id) == is_shard).then(|| cursors.take(id, &user)).flatten())
 }
 
@@ -38,8 +39,10 @@ fn lost() -> Error {
 
 /// Runs FT.CURSOR READ. A shard receives `FT.CURSOR READ index id exchanges count`. An error closes the cursor.
 pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (is_shard, request) = (cx.session.fan_out.take().is_some(), args.request());
-    let ((name, id), state) = (name_and_id(args)?, State::of(cx.node)?);
+    let is_shard = cx.session.fan_out.take().is_some();
+    let request = args.request();
+    let (name, id) = name_and_id(args)?;
+    let state = State::of(cx.node)?;
     let exchanges = is_shard.then(|| args.integer()).transpose()?;
     let mut count = None;
     if is_shard || args.take_token("COUNT") {
@@ -71,7 +74,8 @@ pub(super) fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             cx.fan_out_with(request, Arc::new(merger), |_, _| Err(lost().into()))
         }
         (Rest::Local(_), Thread::EventLoop) => {
-            let (waiter, mut cursor) = (cx.answer_later(request), Some(cursor));
+            let waiter = cx.answer_later(request);
+            let mut cursor = Some(cursor);
             // A read cannot start again, and is limited by its count or its timeout.
             state.workers.answer(cx.node, waiter, Rerun::Forbidden, move |budget, _, out| {
                 reply(cursor.take().ok_or(Error::Busy)?, budget, Thread::Worker, out)
@@ -104,7 +108,8 @@ fn reply(
     out: &mut Writer<'_>,
 ) -> Result<()> {
     budget.check()?;
-    let (index, count) = (cursor.index()?, cursor.options.count);
+    let index = cursor.index()?;
+    let count = cursor.options.count;
     let mut page = cursor.split_off(count);
     match &mut cursor.rest {
         Rest::Local(stream) => {
@@ -160,7 +165,8 @@ impl Merger for ShardRead {
         budget: &Budget<'_>,
         out: &mut Writer<'_>,
     ) -> std::result::Result<Merged, CommandError> {
-        let (cursor, mut table) = (self.cursor.lock().take(), Table::default());
+        let cursor = self.cursor.lock().take();
+        let mut table = Table::default();
         parts.iter().try_for_each(|part| table.append(part, &Clock::untimed(budget)))?;
         let mut cursor = cursor
             .filter(|cursor| matches!(cursor.rest, Rest::Shards(open) if open == table.total))

@@ -31,7 +31,9 @@ fn check_internal(cx: &Context<'_>, request: Request<'_>) -> Result<()> {
 
 /// Runs FT.CREATE and the like.
 pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (request, state, db) = (args.request(), State::of(cx.node)?, cx.keys.db);
+    let request = args.request();
+    let state = State::of(cx.node)?;
+    let db = cx.keys.db;
     let words = request.arguments();
     let is_replayed = cx.session.is_replaying || cx.session.info.primary;
     let is_distributed = !is_replayed && cluster::has_peers(cx.node);
@@ -78,7 +80,9 @@ pub(super) fn define(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
 
 /// Drops an index and its documents on a worker thread, and replies.
 fn drop_later(state: &State, node: &Arc<Node>, waiter: Arc<Waiter>, index: Arc<Index>) {
-    let (shared, client, generation) = (Arc::clone(node), Arc::clone(&waiter), index.generation());
+    let shared = Arc::clone(node);
+    let client = Arc::clone(&waiter);
+    let generation = index.generation();
     let task = move || {
         let result = purge::drop_index(&shared, &InternalClient::default(), &index, generation);
         workers::answer(&shared, client, |_, out| result.map(|()| out.ok()));
@@ -111,7 +115,8 @@ fn install(
     steps: Vec<(DbId, Vec<Bytes>)>,
     skips_scan: bool,
 ) -> CommandResult {
-    let (state, keyspace) = (State::of(cx.node)?, cx.node.data().keyspace());
+    let state = State::of(cx.node)?;
+    let keyspace = cx.node.data().keyspace();
     cx.keys.release();
     // A staging node passes on only its catalog, and an index that awaits its scan costs nothing.
     let backfill = if skips_scan && !cx.node.is_staging() {
@@ -183,15 +188,17 @@ pub(super) fn apply_for_peer(cx: &mut Context<'_>, args: &mut Args<'_>) -> Comma
 
 /// Runs [`FT._PURGE`](mod@purge).
 pub(super) fn purge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (db, name) = (database(cx, args)?, args.bytes()?);
+    let db = database(cx, args)?;
+    let name = args.bytes()?;
     let index = State::of(cx.node)?.index(db, name);
     let Some(count) = args.next() else {
         index.map(|index| delete_documents(cx, &index, None)).transpose()?;
         cx.reply.ok();
         return Ok(());
     };
-    let (count, digest, generation) =
-        (parse(count).ok_or(CommandError::Syntax)?, args.bytes()?, args.next());
+    let count = parse(count).ok_or(CommandError::Syntax)?;
+    let digest = args.bytes()?;
+    let generation = args.next();
     let is_same = |index: &Arc<Index>| {
         purge::digest(&index.definition()) == digest
             && generation.is_none_or(|generation| parse(generation) == Some(index.generation()))
@@ -235,7 +242,9 @@ pub(super) fn join(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 /// Runs `_FT._RESTOREIFNX SCHEMA version fields`, which Redis sends at the start of a slot migration.
 pub(super) fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     check_internal(cx, args.request())?;
-    let (keyword, version, fields) = (args.bytes()?, args.bytes()?, args.bytes()?);
+    let keyword = args.bytes()?;
+    let version = args.bytes()?;
+    let fields = args.bytes()?;
     let definition = parse(version)
         .filter(|_| is(keyword, "SCHEMA"))
         .and_then(|version| snapshot::decode_definition(version, fields));

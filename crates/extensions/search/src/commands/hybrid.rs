@@ -80,7 +80,8 @@ impl<'a> Head<'a> {
         // The number of queries is optional.
         arguments.take("2");
         require(arguments, "SEARCH")?;
-        let (text, mut text_alias) = (arguments.word("SEARCH")?, None);
+        let text = arguments.word("SEARCH")?;
+        let mut text_alias = None;
         loop {
             if arguments.take("SCORER") {
                 common.parse_option(b"SCORER", arguments)?;
@@ -95,7 +96,8 @@ impl<'a> Head<'a> {
             .word("VSIM")?
             .strip_prefix(b"@")
             .ok_or_else(|| Code::Syntax.error("Missing @ prefix for vector field name"))?;
-        let (vector, aliases) = (arguments.word("VSIM")?, [text_alias, None, None]);
+        let vector = arguments.word("VSIM")?;
+        let aliases = [text_alias, None, None];
         let mut head = Head {
             text,
             field,
@@ -209,7 +211,8 @@ impl Hybrid {
         (common.dialect, common.options.tag_weight) = (common.dialect.max(2), 0.0);
         let head = Head::parse(&mut arguments, &mut common)?;
         let rows_max = settings::number(target.settings, settings::SEARCH_RESULTS);
-        let (mut clauses, mut cursor) = (Clauses::default(), None);
+        let mut clauses = Clauses::default();
+        let mut cursor = None;
         while let Some(word) = arguments.next() {
             match &word.to_ascii_uppercase()[..] {
                 b"NOSORT" => {}
@@ -222,7 +225,8 @@ impl Hybrid {
             }
         }
         let (selections, metric) = head.selections(&common, &target.clock)?;
-        let ([text, vector, combined], is_plain) = (head.aliases, !clauses.has_load());
+        let [text, vector, combined] = head.aliases;
+        let is_plain = !clauses.has_load();
         let mut planner = Planner::new(&common.definition, target.settings, &target.clock);
         planner.provide(KEY_PROPERTY, Source::Key, is_plain);
         let columns = [
@@ -285,7 +289,8 @@ impl Hybrid {
     }
 
     fn fuse(&self, lists: [Vec<Row>; 2]) -> Vec<Row> {
-        let (mut fused, mut by_key) = (Vec::<Row>::new(), ahash::AHashMap::<Bytes, usize>::new());
+        let mut fused = Vec::<Row>::new();
+        let mut by_key = ahash::AHashMap::<Bytes, usize>::new();
         for (side, list) in lists.into_iter().enumerate() {
             for (rank, row) in (1_u32..).zip(list) {
                 let own = row[TEXT_SCORE + side].clone();
@@ -307,7 +312,8 @@ impl Hybrid {
 
 impl Query for Hybrid {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let (sources, mut rows) = (&self.pipeline.sources, Vec::new());
+        let sources = &self.pipeline.sources;
+        let mut rows = Vec::new();
         let snapshot = run.open(&self.selections.each_ref(), Source::fields(sources))?;
         for (side, selection) in self.selections.iter().enumerate() {
             let plan = run.plan(&snapshot.0, selection, side == 0)?;

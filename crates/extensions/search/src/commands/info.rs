@@ -63,7 +63,8 @@ const FIGURES: usize = Figure::Unlinked as usize + 1;
 
 fn figures(run: &Run<'_>, contents: &View) -> Result<[usize; FIGURES]> {
     let sum = |of: fn(&Part) -> usize| contents.parts.iter().map(of).sum::<usize>();
-    let (cursors, progress) = (&State::of(run.node)?.cursors, run.index.scan_progress());
+    let cursors = &State::of(run.node)?.cursors;
+    let progress = run.index.scan_progress();
     let expired = contents.expired.iter().filter(|one| one.1.is_none()).count();
     Ok([
         contents.len - expired,

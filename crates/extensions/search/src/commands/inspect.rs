@@ -30,7 +30,8 @@ pub(super) fn shards(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
     let disabled = || CommandError::text("ERR This instance has cluster support disabled");
     let all = cx.node.services().cluster().ok_or_else(disabled)?.shards();
     let shards = all.iter().filter(|shard| !shard.slots.is_empty()).filter_map(|shard| {
-        let (primary, ranges) = (shard.nodes.first()?, shard.slots.ranges().into_iter());
+        let primary = shard.nodes.first()?;
+        let ranges = shard.slots.ranges().into_iter();
         Some(Value::map([
             (
                 "slots",
@@ -71,8 +72,9 @@ pub(super) fn synonyms(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResu
 /// Runs FT.EXPLAIN and FT.EXPLAINCLI, which accept the options of the other queries.
 pub(super) fn plan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let Some(target) = Target::find(cx, args)? else { return Ok(()) };
-    let (text, mut common, words) =
-        (args.bytes()?, target.common(), args.arguments().collect::<Vec<_>>());
+    let text = args.bytes()?;
+    let mut common = target.common();
+    let words = args.arguments().collect::<Vec<_>>();
     let mut arguments = Arguments(&words);
     while let Some(word) = arguments.next() {
         common.parse_option(&word.to_ascii_uppercase(), &mut arguments)?;
@@ -90,7 +92,8 @@ pub(super) fn plan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 /// Runs FT.CONFIG SET, which CONFIG SET has replaced.
 pub(super) fn set_setting(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (name, value) = (args.bytes()?, args.bytes()?);
+    let name = args.bytes()?;
+    let value = args.bytes()?;
     let setting = named(LEGACY_NAMES, name).ok_or_else(|| Code::Option.error("Invalid option"))?;
     let invalid =
         |_| Code::BadValue.error(format_args!("Invalid value for {}: {}", show(name), show(value)));
@@ -101,7 +104,9 @@ pub(super) fn set_setting(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandR
 
 /// Runs FT.CONFIG GET.
 pub(super) fn get_setting(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (name, settings, is_resp3) = (args.bytes()?, cx.node.settings(), cx.reply.is_resp3());
+    let name = args.bytes()?;
+    let settings = cx.node.settings();
+    let is_resp3 = cx.reply.is_resp3();
     let selected = LEGACY_NAMES.iter().filter(|(legacy, _)| name == b"*" || is(name, legacy));
     let values: Vec<_> = selected
         .filter_map(|(legacy, setting)| Some((legacy, settings.get(&[setting]).pop()?.1)))
@@ -131,7 +136,8 @@ fn definition(cx: &Context<'_>, args: &mut Args<'_>) -> Result<std::sync::Arc<De
 
 /// Runs FT.GET and FT.MGET.
 pub(super) fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (definition, now) = (definition(cx, args)?, cx.now);
+    let definition = definition(cx, args)?;
+    let now = cx.now;
     if is(args.request().argument(0), "FT.MGET") {
         cx.reply.array(args.left());
     }

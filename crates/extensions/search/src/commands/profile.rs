@@ -30,8 +30,9 @@ fn milliseconds_since(start_us: u64) -> Value {
 
 impl Profile {
     pub(super) fn parse(target: &Target<'_>, mut arguments: Arguments<'_>) -> Result<Profile> {
-        let (start_us, kind, is_limited) =
-            (monotonic_us(), arguments.word("FT.PROFILE")?, arguments.take("LIMITED"));
+        let start_us = monotonic_us();
+        let kind = arguments.word("FT.PROFILE")?;
+        let is_limited = arguments.take("LIMITED");
         if !arguments.take("QUERY") {
             return Code::Argument.fail("The QUERY keyword is expected");
         }

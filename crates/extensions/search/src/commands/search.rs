@@ -134,7 +134,8 @@ impl<'a> Options<'a> {
         clock: &Clock<'_>,
     ) -> Result<(Vec<Source>, Vec<Output>)> {
         let [omits_content, _, has_payloads, .., explains] = self.flags;
-        let (definition, distances) = (&selection.definition, selection.distance_names()?);
+        let definition = &selection.definition;
+        let distances = selection.distance_names()?;
         let source = |name: &[u8]| match distances.iter().find(|one| *one == name) {
             Some(name) => Source::Distance(name.clone()),
             None if name == KEY_PROPERTY => Source::Key,
@@ -185,7 +186,8 @@ impl<'a> Options<'a> {
 
 impl Search {
     pub(super) fn parse(target: &Target<'_>, mut arguments: Arguments<'_>) -> Result<Search> {
-        let (text, mut common) = (arguments.word("query")?, target.common());
+        let text = arguments.word("query")?;
+        let mut common = target.common();
         let mut options = Options::parse(
             &mut arguments,
             &mut common,
@@ -206,7 +208,8 @@ impl Search {
         let selection = common.select(text, &target.clock)?;
         let (sources, outputs) = options.columns(&selection, &target.clock)?;
         let Options { flags, window, sort, highlight, summary, .. } = options;
-        let (timeout_ms, window) = (common.timeout_ms, window.unwrap_or(Window::DEFAULT));
+        let timeout_ms = common.timeout_ms;
+        let window = window.unwrap_or(Window::DEFAULT);
         Ok(Search {
             selection,
             timeout_ms,
@@ -239,8 +242,8 @@ impl Search {
     }
 
     fn row(&self, reader: &Reader<'_>, hit: Hit, is_before_offset: bool) -> Result<Row> {
-        let (has_contents, clock) =
-            (reader.run.needs_contents(reader.key(hit), is_before_offset), &reader.run.clock);
+        let has_contents = reader.run.needs_contents(reader.key(hit), is_before_offset);
+        let clock = &reader.run.clock;
         let mut row =
             reader.row(hit, if has_contents { &self.sources } else { &self.sources[..CONTENT] })?;
         let content = if has_contents && !self.outputs.is_empty() {
@@ -266,7 +269,8 @@ impl Search {
             return Ok(content);
         }
         let Selection { definition, root, language, .. } = &self.selection;
-        let (mut items, words) = (content.items().to_vec(), root.words());
+        let mut items = content.items().to_vec();
+        let words = root.words();
         for [name, value] in items.as_chunks_mut().0 {
             let name = name.to_text();
             let is_text = definition.fields.iter().any(|field| {
@@ -278,8 +282,8 @@ impl Search {
                 clock.spend(32 + words.len())?;
                 Ok(matches_word(&words, word, definition, *language))
             })?;
-            let (summary, tags) =
-                (applies(self.summary.as_ref(), &name), applies(self.highlight.as_ref(), &name));
+            let summary = applies(self.summary.as_ref(), &name);
+            let tags = applies(self.highlight.as_ref(), &name);
             let added = matches.len() * tags.map_or(0, |tags| tags.open.len() + tags.close.len())
                 + summary.map_or(0, |one| one.fragments.min(matches.len()) * one.separator.len());
             // The text is built, and then copied into the value.

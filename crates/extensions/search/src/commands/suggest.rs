@@ -9,10 +9,12 @@ use engine::effects::Event;
 use engine::{Args, CommandError, CommandResult, Context};
 
 pub(super) fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, text) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let text = args.bytes()?;
     let score =
         parse_float(args.bytes()?).ok_or_else(|| CommandError::text("ERR invalid score"))? as f32;
-    let (mut increments, mut payload) = (false, None);
+    let mut increments = false;
+    let mut payload = None;
     while let Some(word) = args.next() {
         match &word.to_ascii_uppercase()[..] {
             b"INCR" => increments = true,
@@ -48,7 +50,8 @@ pub(super) fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 pub(super) fn delete(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, text) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let text = args.bytes()?;
     let len = cx
         .keys
         .read_extension::<Suggestions>(key)?
@@ -71,8 +74,12 @@ pub(super) fn length(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
 }
 
 pub(super) fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, prefix) = (args.key()?, args.bytes()?);
-    let (mut is_fuzzy, mut has_scores, mut has_payloads, mut count) = (false, false, false, 5);
+    let key = args.key()?;
+    let prefix = args.bytes()?;
+    let mut is_fuzzy = false;
+    let mut has_scores = false;
+    let mut has_payloads = false;
+    let mut count = 5;
     let mut trims = false;
     while let Some(word) = args.next() {
         match &word.to_ascii_uppercase()[..] {

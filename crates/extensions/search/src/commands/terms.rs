@@ -74,8 +74,11 @@ pub(super) struct SpellCheck {
 
 impl SpellCheck {
     pub(super) fn parse(target: &Target<'_>, mut arguments: Arguments<'_>) -> Result<SpellCheck> {
-        let (text, mut common) = (arguments.word("query")?, target.common());
-        let (mut distance, mut is_full, mut dictionaries) = (1, false, [Vec::new(), Vec::new()]);
+        let text = arguments.word("query")?;
+        let mut common = target.common();
+        let mut distance = 1;
+        let mut is_full = false;
+        let mut dictionaries = [Vec::new(), Vec::new()];
         while let Some(word) = arguments.next() {
             match &word.to_ascii_uppercase()[..] {
                 b"DISTANCE" => {
@@ -88,10 +91,8 @@ impl SpellCheck {
                 }
                 b"FULLSCOREINFO" => is_full = true,
                 b"TERMS" => {
-                    let (list, name) = (
-                        arguments.choice("TERMS", &[("INCLUDE", 0), ("EXCLUDE", 1)])?,
-                        arguments.word("TERMS")?,
-                    );
+                    let list = arguments.choice("TERMS", &[("INCLUDE", 0), ("EXCLUDE", 1)])?;
+                    let name = arguments.word("TERMS")?;
                     let missing = || Error::Reply(format!("Dict does not exist: {}", show(name)));
                     dictionaries[list].push(target.state.dictionary(name).ok_or_else(missing)?);
                 }
@@ -100,7 +101,8 @@ impl SpellCheck {
             }
         }
         common.expansions = Expansions::None;
-        let (selection, [included, excluded]) = (common.select(text, &target.clock)?, dictionaries);
+        let selection = common.select(text, &target.clock)?;
+        let [included, excluded] = dictionaries;
         let words = selection.root.words();
         target.clock.spend(words.len() * excluded.len())?;
         let words = words.into_iter().filter_map(|node| match &node.kind {
@@ -165,7 +167,8 @@ impl Query for SpellCheck {
     }
 
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let ((view, _), mut rows) = (run.open(&[&self.selection], 0)?, Vec::new());
+        let (view, _) = run.open(&[&self.selection], 0)?;
+        let mut rows = Vec::new();
         for (word, mask) in &self.words {
             let counts = run.matcher(&view, &self.selection).count_terms(
                 None,

@@ -107,10 +107,11 @@ fn upper(text: &[u8]) -> Value {
 
 /// Counts the occurrences of a text, including overlapping ones.
 fn contains(values: &[Value], clock: &Clock<'_>) -> Result<Value> {
-    let (text, part) = (text(values, 0, "contains")?, text(values, 1, "contains")?);
-    let Some(first) = part.first() else { return Ok(Value::Number((text.len() + 1) as f64)) };
+    let whole = text(values, 0, "contains")?;
+    let part = text(values, 1, "contains")?;
+    let Some(first) = part.first() else { return Ok(Value::Number((whole.len() + 1) as f64)) };
     let mut count = 0_u32;
-    for window in text.windows(part.len()).filter(|window| window[0] == *first) {
+    for window in whole.windows(part.len()).filter(|window| window[0] == *first) {
         clock.spend(1 + part.len() / BYTES_PER_WORK)?;
         count += u32::from(window == part);
     }
@@ -132,8 +133,9 @@ fn substring(values: &[Value], _: &Clock<'_>) -> Result<Value> {
 }
 
 fn format(values: &[Value], _: &Clock<'_>) -> Result<Value> {
-    let (mut template, mut arguments, mut out) =
-        (text(values, 0, "format")?.iter(), values[1..].iter(), Vec::new());
+    let mut template = text(values, 0, "format")?.iter();
+    let mut arguments = values[1..].iter();
+    let mut out = Vec::new();
     while let Some(&byte) = template.next() {
         if byte != b'%' {
             out.push(byte);
@@ -164,8 +166,10 @@ fn split(values: &[Value], clock: &Clock<'_>) -> Result<Value> {
         }
         Ok(set)
     };
-    let (separators, padding) = (byte_set(1, b",")?, byte_set(2, b" ")?);
-    let (is_content, mut items) = (|byte: &u8| !padding[usize::from(*byte)], Vec::new());
+    let separators = byte_set(1, b",")?;
+    let padding = byte_set(2, b" ")?;
+    let is_content = |byte: &u8| !padding[usize::from(*byte)];
+    let mut items = Vec::new();
     for part in text(values, 0, "split")?.split(|byte| separators[usize::from(*byte)]) {
         if let Some((first, last)) =
             part.iter().position(is_content).zip(part.iter().rposition(is_content))

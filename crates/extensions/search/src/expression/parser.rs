@@ -68,7 +68,8 @@ impl<'a> Parser<'a> {
     }
 
     fn expression(&mut self, precedence_min: u8, depth: usize) -> Result<Expression> {
-        let (first, mut operations) = (self.operand(depth + 1)?, Vec::new());
+        let first = self.operand(depth + 1)?;
+        let mut operations = Vec::new();
         loop {
             let rest = self.rest();
             let next = OPERATORS.iter().find(|(symbol, ..)| rest.starts_with(symbol.as_bytes()));

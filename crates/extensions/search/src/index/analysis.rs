@@ -53,7 +53,8 @@ pub(super) fn parse(record: &Record) -> Result<Values<'_>> {
             }
             FieldType::Vector(options) => {
                 Parsed::Vector(options.encode(bytes).ok_or_else(|| {
-                    let (len, expected) = (bytes.len(), options.space.blob_bytes());
+                    let len = bytes.len();
+                    let expected = options.space.blob_bytes();
                     Code::VectorSize.error(format_args!(
                         "Could not add vector with blob size {len} (expected size {expected})"
                     ))
@@ -117,11 +118,13 @@ impl Analyzer {
         record: &Record,
         values: &Values<'_>,
     ) -> Measures {
-        let (document, fields) = (segment.len() as DocId, &record.definition.fields);
+        let document = segment.len() as DocId;
+        let fields = &record.definition.fields;
         (self.position, self.length) = (0, 0);
         let mut last_text = None;
         for (number, value) in values {
-            let (field, column) = (&fields[*number], &mut segment.columns[*number]);
+            let field = &fields[*number];
+            let column = &mut segment.columns[*number];
             if field.has(option::SORTABLE) {
                 store_sortable(column, document, field, value);
             }
@@ -171,7 +174,8 @@ impl Analyzer {
     ) {
         let is_json = record.definition.key_type == KeyType::Json;
         // Both are in the order of the fields.
-        let (mut copies, mut values) = (record.copies().peekable(), values.iter().peekable());
+        let mut copies = record.copies().peekable();
+        let mut values = values.iter().peekable();
         for (number, (field, column)) in
             record.definition.fields.iter().zip(&mut segment.columns).enumerate()
         {
@@ -220,13 +224,13 @@ impl Analyzer {
         weight: f64,
         text: &[u8],
     ) {
-        let (frequency, stem_frequency) =
-            ((weight as u32).max(1), ((weight * STEM_WEIGHT) as u32).max(1));
+        let frequency = (weight as u32).max(1);
+        let stem_frequency = ((weight * STEM_WEIGHT) as u32).max(1);
         if text.is_empty() && field.has(option::INDEX_EMPTY) {
             self.note(dictionary.intern(b""), frequency, field);
         }
-        let (mut words, mut word) =
-            (Words::new(text, record.language), std::mem::take(&mut self.buffer));
+        let mut words = Words::new(text, record.language);
+        let mut word = std::mem::take(&mut self.buffer);
         while words.next(&mut word).is_some() {
             if record.definition.stop_words.contains(&word) || language::is_derived(&word) {
                 continue;
@@ -286,13 +290,14 @@ impl Analyzer {
         record: &Record,
         document: DocId,
     ) -> u32 {
-        let (definition, mut frequency_max) = (&record.definition, 0);
+        let definition = &record.definition;
+        let mut frequency_max = 0;
         self.occurrences.sort_unstable_by_key(|one| (one.term, one.position));
         for group in self.occurrences.chunk_by(|one, other| one.term == other.term) {
             let frequency = group.iter().fold(0, |sum: u32, one| sum.saturating_add(one.frequency));
             frequency_max = frequency_max.max(frequency);
-            let (stored, mut previous) =
-                (group.iter().filter(|_| !definition.has(flag::NO_OFFSETS)), 0);
+            let stored = group.iter().filter(|_| !definition.has(flag::NO_OFFSETS));
+            let mut previous = 0;
             self.distances.clear();
             self.distances.extend(
                 stored.map(|one| one.position - std::mem::replace(&mut previous, one.position)),

@@ -107,7 +107,8 @@ impl Contents {
                 .filter(|_| load == Load::Idle)
                 .find_map(|at| self.idle_merge(at, bytes_max));
         };
-        let (mut end, mut live) = (first + 1, self.parts[first].live());
+        let mut end = first + 1;
+        let mut live = self.parts[first].live();
         let mut fits = self.size_check(first, bytes_max);
         while let Some(next) =
             self.parts.get(end).filter(|next| is_raw(next) && live + next.live() <= DOCUMENTS_MAX)
@@ -131,7 +132,8 @@ impl Contents {
     fn idle_merge(&self, first: usize, bytes_max: usize) -> Option<Range<usize>> {
         let mut fits = self.size_check(first, bytes_max);
         let base = &self.parts[first];
-        let (mut end, mut live) = (first + 1, base.live());
+        let mut end = first + 1;
+        let mut live = base.live();
         let mut changes = if base.segment.is_packed { base.deleted_count } else { base.len() };
         while let Some(next) =
             self.parts.get(end).filter(|next| live + next.live() <= DOCUMENTS_MAX)

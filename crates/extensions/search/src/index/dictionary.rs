@@ -144,8 +144,9 @@ mod tests {
 
     fn read(dictionary: &Dictionary, term: &[u8]) -> Vec<Posting> {
         let Some(list) = dictionary.find(term) else { return Vec::new() };
-        let (mut blocks, mut all, mut distances) =
-            (dictionary.list(list).blocks(), Vec::new(), Vec::new());
+        let mut blocks = dictionary.list(list).blocks();
+        let mut all = Vec::new();
+        let mut distances = Vec::new();
         while let Some(summary) = blocks.advance() {
             blocks.decode();
             let classes: Vec<Class> = blocks.classes().copied().collect();
@@ -163,7 +164,8 @@ mod tests {
 
     #[test]
     fn lists_of_any_length_survive_merges() {
-        let (random, mut growing) = (&mut Random::from_seed(3), Dictionary::default());
+        let random = &mut Random::from_seed(3);
+        let mut growing = Dictionary::default();
         let mut expected = BTreeMap::<Vec<u8>, Vec<Posting>>::new();
         for document in (0..3_000).chain(DocId::MAX - 2..=DocId::MAX) {
             let rank =
@@ -174,12 +176,13 @@ mod tests {
             let distances: Vec<_> = (0..random.below(4))
                 .map(|_| (random.next_u64() >> (32 + rank % 32)) as u32)
                 .collect();
-            let (mask, frequency) = (1 << (rank % 128), 1 + random.below(9) as u32);
+            let mask = 1 << (rank % 128);
+            let frequency = 1 + random.below(9) as u32;
             let class = Class { mask, frequency, positions: distances.len() as u32 };
             let number = growing.intern(term.as_bytes());
             growing.push(number, document, class, &distances);
             // Like a stem, this term has the postings of one other term or of several.
-            let stem = format!("+{}", if rank % 4 == 0 { "all" } else { &term });
+            let stem = format!("+{}", if rank.is_multiple_of(4) { "all" } else { &term });
             let number = growing.intern(stem.as_bytes());
             growing.push(number, document, class, &distances);
             for term in [term, stem] {

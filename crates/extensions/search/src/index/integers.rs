@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn values_survive_each_widening() {
-        let (values, mut all) = ([7, 7, 0, 255, 256, 65_536, 1 << 32, 3], Integers::default());
+        let values = [7, 7, 0, 255, 256, 65_536, 1 << 32, 3];
+        let mut all = Integers::default();
         for (at, &value) in values.iter().enumerate() {
             all.push(value);
             let found: Vec<_> = (0..at + 2).map(|at| all.get(at)).collect();

@@ -239,7 +239,8 @@ impl Cursor<'_> {
 
     /// Makes [`Cursor::advance`] skip the terms that start with the first `len` bytes of the current one.
     pub(super) fn skip_prefix(&mut self, len: usize) {
-        let (lexicon, prefix) = (self.lexicon, &self.term[..len]);
+        let lexicon = self.lexicon;
+        let prefix = &self.term[..len];
         loop {
             if self.entries.next.is_multiple_of(GROUP_LEN) {
                 let group = self.entries.next / GROUP_LEN;

@@ -119,7 +119,8 @@ impl Index {
 
     /// Links new vectors and unlinks deleted ones. Returns whether there were any.
     fn link_vectors(&self, node: &Node) -> bool {
-        let (is_over, mut has_worked) = (turn(), false);
+        let is_over = turn();
+        let mut has_worked = false;
         while !is_over() {
             let applied = self.applied.read();
             let mut all = applied.writer.contents.vectors.iter();
@@ -128,11 +129,13 @@ impl Index {
             else {
                 break;
             };
-            let (copy, epoch) = ((!vectors.has_orphans()).then(|| vectors.clone()), applied.epoch);
+            let copy = (!vectors.has_orphans()).then(|| vectors.clone());
+            let epoch = applied.epoch;
             drop(applied);
             let links = copy.map(|vectors| vectors.link(settings::threads(node)));
             let mut applied = self.applied.write();
-            let (is_current, before) = (applied.epoch == epoch, applied.unlinked_vectors());
+            let is_current = applied.epoch == epoch;
+            let before = applied.unlinked_vectors();
             match (
                 Arc::make_mut(&mut applied.writer.contents)
                     .vectors
@@ -193,7 +196,8 @@ impl Index {
         } else {
             0
         };
-        let (was_full, mut queue) = (self.load.is_full(), self.queue.lock());
+        let was_full = self.load.is_full();
+        let mut queue = self.queue.lock();
         queue.document_bytes =
             new.bytes.saturating_sub(new.reclaimable_bytes) / new.documents.max(1);
         queue.set_linking_bytes(excess * BACKLOG_BYTES_PER_VECTOR);

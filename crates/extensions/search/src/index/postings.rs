@@ -158,7 +158,8 @@ impl Blocks<'_> {
     pub(crate) fn advance(&mut self) -> Option<Summary> {
         self.len = Some(self.rest.len.min(BLOCK_LEN)).filter(|&len| len > 0)?;
         self.rest.len -= self.len;
-        let (mut summary, bytes) = (Summary::ANY, &mut self.rest.bytes);
+        let mut summary = Summary::ANY;
+        let bytes = &mut self.rest.bytes;
         self.body = *bytes;
         if !self.rest.is_packed {
             let mut next = self.starts.1;
@@ -194,7 +195,8 @@ impl Blocks<'_> {
         };
         let widths = usize::from(u16::from_le_bytes(*widths));
         (self.widths, self.body) = ([widths & 0x1f, widths >> 5 & 0x1f, widths >> 10], bits);
-        let (width, mut last) = (self.widths[0], (self.starts.0 as DocId).wrapping_sub(1));
+        let width = self.widths[0];
+        let mut last = (self.starts.0 as DocId).wrapping_sub(1);
         let mask = ((1_u32 << width) - 1) as DocId;
         // One word has 4 gaps, because those of 15 bits start at the bit 0 or 4 of a byte, and those of 16 bits at 0.
         for (at, four) in
@@ -309,7 +311,8 @@ impl Packer {
             blocks.decode();
             let mut end = 0;
             for (at, &old) in blocks.documents().iter().enumerate() {
-                let (start, class) = (end, blocks.class_number(at));
+                let start = end;
+                let class = blocks.class_number(at);
                 end += list.classes[class as usize].positions as usize;
                 if let Some(new) = numbers[usize::from(old)] {
                     self.documents.push(new);
@@ -322,7 +325,8 @@ impl Packer {
 
     /// Writes and removes the postings. `lengths` are those of the documents.
     pub(super) fn pack(&mut self, all: &[Class], lengths: &Integers, out: &mut Vec<u8>) {
-        let (mut next, mut rest) = (0, &self.distances[..]);
+        let mut next = 0;
+        let mut rest = &self.distances[..];
         for (documents, numbers) in
             self.documents.chunks(BLOCK_LEN).zip(self.classes.chunks(BLOCK_LEN))
         {
@@ -358,7 +362,8 @@ impl Packer {
 
 /// Writes each run with its width, and pads the last byte.
 fn write_bits(runs: [&[u32]; 3], widths: [u32; 3], out: &mut Vec<u8>) {
-    let (mut word, mut bits) = (0_u64, 0);
+    let mut word = 0_u64;
+    let mut bits = 0;
     for (run, width) in runs.into_iter().zip(widths) {
         for &number in run {
             (word, bits) = (word | u64::from(number) << bits, bits + width);

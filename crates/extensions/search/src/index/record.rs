@@ -72,7 +72,8 @@ impl Record {
             expiries: entry.expire_at().map(|at| (at, None)).into_iter().collect(),
             failure: None,
         };
-        let (mut fields, mut largest_bytes) = ((0..).zip(&definition.fields), 0);
+        let mut fields = (0..).zip(&definition.fields);
+        let mut largest_bytes = 0;
         record.failure = failure.or_else(|| {
             fields
                 .try_for_each(|(number, field)| {
@@ -106,7 +107,8 @@ impl Record {
                 }
             }
             Document::Json(root) => {
-                let (matches, start) = (field.locator.select(root)?, self.values.len());
+                let matches = field.locator.select(root)?;
+                let start = self.values.len();
                 for &value in &matches {
                     self.check_size(root.size())?;
                     self.push(number, None);
@@ -158,7 +160,9 @@ impl Record {
                 self.push(number, Some(text));
             }
             (_, kind) => {
-                let (found, name, kind) = (value.type_name(), show(&field.name), kind.name());
+                let found = value.type_name();
+                let name = show(&field.name);
+                let kind = kind.name();
                 return Code::JsonType
                     .fail(format_args!("Invalid JSON type: {found} in the {kind} field `{name}`"));
             }
@@ -232,7 +236,8 @@ fn first_value(locator: &Locator, document: Document<'_>) -> Value {
 }
 
 fn passes(filter: &Filter, key: &[u8], document: Document<'_>) -> Result<bool> {
-    let (clock, mut row) = (Clock::for_filter(), Vec::with_capacity(filter.properties.len()));
+    let clock = Clock::for_filter();
+    let mut row = Vec::with_capacity(filter.properties.len());
     for locator in &filter.properties {
         let value = locator.as_ref().map_or_else(|| key.into(), |one| first_value(one, document));
         clock.allocate(value.measure(&clock)?)?;
@@ -247,7 +252,8 @@ fn is_vector(field: &Field, array: json::Container<'_>) -> bool {
 }
 
 fn blob(array: json::Container<'_>, options: &VectorOptions) -> Result<Bytes> {
-    let (len, dimensions) = (array.len(), options.space.dimensions);
+    let len = array.len();
+    let dimensions = options.space.dimensions;
     if len != dimensions {
         return Code::VectorSize
             .fail(format_args!("Invalid vector length. Expected {dimensions}, got {len}"));

@@ -74,7 +74,8 @@ impl Router {
         db: DbId,
         entry: StoredEntry<'a>,
     ) -> impl Iterator<Item = (usize, &'a Route)> {
-        let (key, key_type) = (entry.key(), KeyType::of(entry));
+        let key = entry.key();
+        let key_type = KeyType::of(entry);
         let prefixes =
             self.prefix_lengths.iter().map_while(move |&len| key_type.and(key.get(..len)));
         let routes = prefixes

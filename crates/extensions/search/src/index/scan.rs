@@ -75,7 +75,9 @@ impl Scanner<'_> {
     /// Performs a step or, if some of its documents are on disk and not in `loaded`, returns these instead.
     fn try_step(&mut self, loaded: &Loaded) -> Result<(), Vec<ColdValue>> {
         let shard = self.keyspace.lock(self.position.shard);
-        let (mut found, mut cold, mut cursor) = (Found::new(), Vec::new(), self.position.cursor);
+        let mut found = Found::new();
+        let mut cold = Vec::new();
+        let mut cursor = self.position.cursor;
         for _ in 0..STEP_BUCKETS {
             cursor = shard.scan(self.db, cursor, |entry| {
                 let mut routes = self.router.routes_of(self.db, entry).peekable();

@@ -58,7 +58,8 @@ impl Interner {
     /// Returns the number of `text`, which is added if necessary.
     pub(super) fn intern(&mut self, text: &[u8]) -> u32 {
         let Interner { strings, table } = self;
-        let (at, new) = (|&at: &u32| strings.get(at as usize), strings.len() as u32);
+        let at = |&at: &u32| strings.get(at as usize);
+        let new = strings.len() as u32;
         let entry = table.entry(hash(text), |one| at(one) == text, |one| hash(at(one)));
         let number = *entry.or_insert(new).get();
         if number == new {

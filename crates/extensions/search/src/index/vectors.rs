@@ -188,7 +188,8 @@ impl Vectors {
             (0..self.unlinked() as u32).rev().take(threads * LINKS_PER_THREAD).collect();
         let prepare = |rows: &&[u32]| {
             let prepare = |&row: &u32| {
-                let (bytes, slot) = (self.flat.row(row), self.flat_owners.row(row)[0]);
+                let bytes = self.flat.row(row);
+                let slot = self.flat_owners.row(row)[0];
                 let level = hash(bytes) ^ hash(&slot.to_le_bytes());
                 let vector = Vector::from_bytes(bytes.to_vec());
                 (slot, self.graph.prepare(vector, level, self.options.ef_construction))
@@ -266,8 +267,8 @@ impl Vectors {
             return;
         }
         // The rows of the nodes stay where they are, and become the vectors of the graph.
-        let (mut flat, mut others) =
-            (std::mem::replace(self, Vectors::new(self.options)).flat, Vec::new());
+        let mut flat = std::mem::replace(self, Vectors::new(self.options)).flat;
+        let mut others = Vec::new();
         for row in (0..flat.len()).rev() {
             if let (slot, None) = rows[row as usize] {
                 others.push((slot, flat.row(row).to_vec(), first_nodes.get(&hashes[row as usize])));

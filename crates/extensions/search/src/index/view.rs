@@ -95,7 +95,8 @@ impl Loader {
             _ => keyspace.lock(number),
         };
         let queue = index.queue.lock();
-        let (image, is_current) = (queue.readers.image(self.id, key), queue.epoch == self.epoch);
+        let image = queue.readers.image(self.id, key);
+        let is_current = queue.epoch == self.epoch;
         drop(queue);
         if !is_current {
             return Err(Error::Restart);
@@ -216,10 +217,11 @@ impl Index {
     ) -> Result<View> {
         let mut queue = self.queue.lock();
         queue.readers.set_cut(id, applied.end);
-        let (is_complete, complete_fields) =
-            (applied.end >= queue.complete_at, queue.complete_fields);
+        let is_complete = applied.end >= queue.complete_at;
+        let complete_fields = queue.complete_fields;
         drop(queue);
-        let (writer, contents) = (&applied.writer, Arc::clone(&applied.writer.contents));
+        let writer = &applied.writer;
+        let contents = Arc::clone(&applied.writer.contents);
         let locate = |(slot, field)| clock.spend(8).map(|()| (contents.position_of(slot), field));
         let mut expired =
             writer.documents.expired(needs.now).map(locate).collect::<Result<Vec<_>>>()?;

@@ -36,7 +36,8 @@ impl Writer {
 
     /// Replaces the document of `key` with `record`.
     pub(super) fn set(&mut self, key: &Key, record: &Record) {
-        let (old, fingerprint) = (self.documents.find(&self.contents, key), record.fingerprint());
+        let old = self.documents.find(&self.contents, key);
+        let fingerprint = record.fingerprint();
         let is_same = |&slot: &Slot| self.documents.fingerprint(slot) == fingerprint;
         if let Some(slot) = old.filter(is_same).filter(|_| record.failure.is_none()) {
             return self.documents.set_expiries(slot, &record.expiries);
@@ -65,8 +66,9 @@ impl Writer {
         self.open_part(fields.len());
         let contents = Arc::make_mut(&mut self.contents);
         let Some(part) = contents.parts.last_mut() else { return };
-        let (id, document, segment) =
-            (part.id, part.len() as DocId, Arc::make_mut(&mut part.segment));
+        let id = part.id;
+        let document = part.len() as DocId;
+        let segment = Arc::make_mut(&mut part.segment);
         let measures = self.analyzer.add(segment, record, values);
         segment.push(key, slot, measures);
         contents.set_location(slot, id, document);
@@ -129,9 +131,10 @@ impl Writer {
         // Only a private copy of the contents shows whether a snapshot has the segment.
         if !Arc::make_mut(&mut self.contents).parts.last().is_some_and(can_grow) {
             self.seal();
-            let (contents, segment) =
-                (Arc::make_mut(&mut self.contents), Arc::new(Segment::new(fields)));
-            let (id, end) = (contents.free_id(), contents.parts.len());
+            let contents = Arc::make_mut(&mut self.contents);
+            let segment = Arc::new(Segment::new(fields));
+            let id = contents.free_id();
+            let end = contents.parts.len();
             contents.splice(end..end, Some(Part { id, segment, ..Part::default() }));
         }
     }

@@ -97,9 +97,10 @@ impl Matcher<'_> {
     ) -> Result<Vec<DocId>> {
         /// The number of documents that are tested faster than a range is found.
         const TESTED_MIN: usize = 32;
-        let (part, is_circle) = (self.part(part), matches!(filter, Filter::Circle(..)));
-        let (tested, work) =
-            (within.map_or(part.len(), <[DocId]>::len), if is_circle { DISTANCE_WORK } else { 1 });
+        let part = self.part(part);
+        let is_circle = matches!(filter, Filter::Circle(..));
+        let tested = within.map_or(part.len(), <[DocId]>::len);
+        let work = if is_circle { DISTANCE_WORK } else { 1 };
         let count = |ranks: &Ranks| ranks.iter().map(ExactSizeIterator::len).sum::<usize>();
         let ranks = (tested > TESTED_MIN).then(|| filter.ranks(numbers)).flatten();
         let Some(ranks) = ranks.filter(|ranks| count(ranks) < tested) else {

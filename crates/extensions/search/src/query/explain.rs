@@ -40,7 +40,9 @@ pub(crate) fn explain(
             ))
         }
         Kind::Circle(field, circle) => {
-            let (center, radius, unit) = (circle.center, circle.radius, circle.unit.0);
+            let center = circle.center;
+            let radius = circle.radius;
+            let unit = circle.unit.0;
             leaf(format!(
                 "GEO {}:{{{:.6},{:.6} --> {radius:.6} {unit}}}",
                 name(field),

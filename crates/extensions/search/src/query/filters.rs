@@ -77,7 +77,9 @@ impl<'a> Parser<'a> {
             return Ok(Kind::Nothing.into());
         };
         if min.value > max.value {
-            let (name, min, max) = (show(name.text), min.value, max.value);
+            let name = show(name.text);
+            let min = min.value;
+            let max = max.value;
             return Code::Syntax.fail(format_args!(
                 "Invalid numeric range (min > max): @{name}:[{min:.6} {max:.6}]"
             ));
@@ -119,7 +121,8 @@ impl<'a> Parser<'a> {
             if is_closed(self) {
                 self.range(name, first, second)?
             } else {
-                let (radius, unit) = (self.bound()?.value, self.next());
+                let radius = self.bound()?.value;
+                let unit = self.next();
                 let circle = Circle::new(first.value, second.value, radius, self.value(unit)?)?;
                 self.lookup(name, "GEO")?
                     .map_or(Kind::Nothing, |(field, _)| Kind::Circle(field, circle))
@@ -163,7 +166,8 @@ impl<'a> Parser<'a> {
         query.yields =
             Some([b"__", &self.syntax.definition.fields[query.field].name[..], b"_score"].concat());
         while !self.take(Class::Symbol(b']')) {
-            let (option, value) = (self.expect(Class::Word)?.text, self.next());
+            let option = self.expect(Class::Word)?.text;
+            let value = self.next();
             if is(option, "AS") {
                 query.yields = Some(self.text(value)?);
             } else {

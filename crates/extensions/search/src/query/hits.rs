@@ -100,14 +100,16 @@ impl Hits {
     fn merge(&self, other: &Hits, combine: impl Fn(f64, f64) -> f64) -> Hits {
         let capacity = self.len() + other.len();
         let mut all = Hits::new(vec![0; capacity], self.scores.first().map(|_| 0.0));
-        let (mut one, mut two) = (0, 0);
+        let mut one = 0;
+        let mut two = 0;
         let mut len = 0;
         while let (Some(&own), Some(&theirs)) = (self.documents.get(one), other.documents.get(two))
         {
             all.documents[len] = own.min(theirs);
             if let Some(score) = all.scores.get_mut(len) {
                 // A branch on the order of the documents would be unpredictable.
-                let (first, second) = (self.scores[one], other.scores[two]);
+                let first = self.scores[one];
+                let second = other.scores[two];
                 let choice = usize::from(own >= theirs) + usize::from(own > theirs);
                 *score = [first, combine(first, second), second][choice];
             }
@@ -179,7 +181,8 @@ mod tests {
                 let entry = |_| (DocId::MAX - random.below(400) as DocId, random.below(99) as f64);
                 (0..len).map(entry).collect()
             });
-            let (one, other) = (hits(&left), hits(&right));
+            let one = hits(&left);
+            let other = hits(&right);
             let mut common = Vec::new();
             intersect(&one.documents, &other.documents, |own, theirs| {
                 common.push([one.documents[own], other.documents[theirs]]);
@@ -195,8 +198,8 @@ mod tests {
                         Combination::Maximum => own.max(score),
                     };
                 }
-                let (united, expected) =
-                    (one.clone().unite(other.clone(), combination), hits(&all));
+                let united = one.clone().unite(other.clone(), combination);
+                let expected = hits(&all);
                 assert_eq!(
                     (united.documents, united.scores),
                     (expected.documents, expected.scores)

@@ -34,7 +34,8 @@ pub(super) struct Token<'a> {
 
 /// Removes each backslash that precedes punctuation or white space.
 pub(super) fn unescape(text: &[u8]) -> Bytes {
-    let (mut out, mut rest) = (Vec::with_capacity(text.len()), text);
+    let mut out = Vec::with_capacity(text.len());
+    let mut rest = text;
     while let [byte, tail @ ..] = rest {
         let is_escape = *byte == b'\\' && tail.first().copied().is_some_and(can_be_escaped);
         out.push(rest[usize::from(is_escape)]);
@@ -59,7 +60,8 @@ fn word_len(text: &[u8]) -> usize {
 }
 
 fn quoted_len(text: &[u8]) -> Option<usize> {
-    let (quote, mut len) = (*text.first().filter(|byte| b"\"'".contains(byte))?, 1);
+    let quote = *text.first().filter(|byte| b"\"'".contains(byte))?;
+    let mut len = 1;
     while *text.get(len)? != quote {
         len += if text[len] == b'\\' { 2 } else { 1 };
     }
@@ -78,7 +80,9 @@ pub(super) fn tokens<'a>(
     is_modern: bool,
     clock: &Clock<'_>,
 ) -> Result<Vec<Token<'a>>> {
-    let (lexer, mut tokens, mut offset) = (Lexer { text, is_modern }, Vec::<Token<'_>>::new(), 0);
+    let lexer = Lexer { text, is_modern };
+    let mut tokens = Vec::<Token<'_>>::new();
+    let mut offset = 0;
     while offset < text.len() {
         clock.spend(16)?;
         let follows_field = tokens.last().is_some_and(|token| token.class == Class::Field);
@@ -151,7 +155,8 @@ impl<'a> Lexer<'a> {
             return Some((Class::Parameter, &name[..word_len(name)], 1 + word_len(name)))
                 .filter(|found| found.2 > 1);
         }
-        let (word, number) = (word_len(rest), self.number_len(rest));
+        let word = word_len(rest);
+        let number = self.number_len(rest);
         let len = word.max(number);
         (len > 0).then_some((
             if number >= word { Class::Number } else { Class::Word },

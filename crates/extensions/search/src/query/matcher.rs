@@ -151,8 +151,8 @@ impl<'a> Matcher<'a> {
     }
 
     fn finish_scores(&self, plan: &Plan, part: u16, hits: &mut Hits) -> Result<()> {
-        let (segment, Options { scorer, tanh_factor, payload, .. }) =
-            (&self.part(part).segment, self.options);
+        let segment = &self.part(part).segment;
+        let Options { scorer, tanh_factor, payload, .. } = self.options;
         if *scorer == Scorer::Bm25 {
             segment.scores.gather(&hits.documents, |at, bits| {
                 hits.scores[at] *= f64::from(f32::from_bits(bits as u32));
@@ -244,7 +244,8 @@ impl<'a> Matcher<'a> {
         scoring: Scoring,
     ) -> Result<Hits> {
         self.clock.spend(4)?;
-        let (scoring, children) = (scoring.before(operator.weight, 0.0), &operator.children);
+        let scoring = scoring.before(operator.weight, 0.0);
+        let children = &operator.children;
         // The score of a condition without terms.
         let constant = || {
             let scorer = self.options.scorer;
@@ -403,7 +404,8 @@ impl<'a> Matcher<'a> {
             minor = add_bounds(minor, bounds[at]);
             minor <= floor
         });
-        let (mut results, mut candidates) = (vec![None; children.len()], Union::sum());
+        let mut results = vec![None; children.len()];
+        let mut candidates = Union::sum();
         for at in essential {
             let hits =
                 self.evaluate(&children[at], part, within, scoring.before(1.0, sum - bounds[at]))?;

@@ -151,7 +151,8 @@ impl Matcher<'_> {
     ) -> Result<Operator> {
         self.clock.spend(16)?;
         plan.is_bounded &= node.weight >= 0.0 && node.weight.is_finite();
-        let (all, leaf) = (self.view.len, Operator::leaf);
+        let all = self.view.len;
+        let leaf = Operator::leaf;
         let filter = |field: usize, filter| {
             // The column of a number exists for sorting even with NOINDEX.
             let is_indexed = !self.definition.fields[field].has(option::NO_INDEX);
@@ -251,7 +252,8 @@ impl Matcher<'_> {
         }
         let mut positions: Vec<_> = neighbors.into_iter().map(|(_, position)| position).collect();
         positions.sort_unstable();
-        let (cost, children) = (positions.len(), filter.into_iter().collect());
+        let cost = positions.len();
+        let children = filter.into_iter().collect();
         Ok(Operator { children, ..Operator::leaf(Operation::Near(positions), cost) })
     }
 }

@@ -23,8 +23,8 @@ impl Matcher<'_> {
     ) -> Result<()> {
         let places = self.places(children, part, &hits.documents)?;
         let is_close = if in_order { has_sequence } else { has_window };
-        let (mut rest, mut result): (Lists<'_>, _) =
-            (places.iter().map(Vec::as_slice).collect(), Ok(()));
+        let mut rest: Lists<'_> = places.iter().map(Vec::as_slice).collect();
+        let mut result = Ok(());
         hits.retain(|document| {
             let mut lists = take_lists(&mut rest, document);
             if lists.len() < 2 || result.is_err() {

@@ -163,10 +163,11 @@ impl<'a> Matcher<'a> {
 
     /// Sets the factor of each term. If the user may not read some documents, it must not reveal whether they contain the term.
     fn weigh(&self, terms: &mut Terms) -> Result<()> {
-        let (mut counts, anywhere) =
-            (vec![0.0; terms.factors.len()], Terms::new(terms.field, FieldMask::MAX));
+        let mut counts = vec![0.0; terms.factors.len()];
+        let anywhere = Terms::new(terms.field, FieldMask::MAX);
         for lists in terms.all() {
-            let (part, len) = (self.part(lists[0].part), lists[0].id.len);
+            let part = self.part(lists[0].part);
+            let len = lists[0].id.len;
             let is_estimated =
                 lists.len() == 1 && (len > EXACT_COUNT_MAX || part.live() == part.len());
             counts[lists[0].term as usize] += if is_estimated && !self.scope.has_forbidden_keys() {
@@ -209,8 +210,9 @@ impl<'a> Matcher<'a> {
 
     /// Turns the frequencies of a term into scores.
     pub(super) fn score_frequencies(&self, part: u16, factor: f64, hits: &mut Hits) -> Result<()> {
-        let (scorer, corpus, Hits { documents, scores }) =
-            (self.options.scorer, self.corpus(), hits);
+        let scorer = self.options.scorer;
+        let corpus = self.corpus();
+        let Hits { documents, scores } = hits;
         self.part(part).segment.lengths.gather(&documents[..scores.len()], |at, length| {
             scores[at] = factor * scorer.term(corpus, scores[at], length as u32);
         });
@@ -245,12 +247,15 @@ impl<'a> Matcher<'a> {
         within: Within<'_>,
         scoring: Scoring,
     ) -> Result<Hits> {
-        let (part, is_scored, mut union) = (lists[0].part, scoring != Scoring::None, Union::sum());
+        let part = lists[0].part;
+        let is_scored = scoring != Scoring::None;
+        let mut union = Union::sum();
         let has_expired = self.has_expired_fields(part);
         let is_checked = has_expired || terms.field.is_none() && terms.mask != FieldMask::MAX;
         let is_useless = |summary| matches!(scoring, Scoring::Above(floor) if lists.len() == 1 && self.block_bound(terms, lists, summary) <= floor);
         for &list in lists {
-            let (postings, mut hits) = (self.list(terms, list), Hits::default());
+            let postings = self.list(terms, list);
+            let mut hits = Hits::default();
             let capacity = postings.len.min(within.map_or(usize::MAX, <[_]>::len));
             hits.documents.reserve_exact(capacity);
             hits.scores.reserve_exact(if is_scored { capacity } else { 0 });
@@ -358,7 +363,8 @@ impl<'a> Matcher<'a> {
 
     /// Returns the words of the query that a document contains, with their scores.
     pub(crate) fn term_scores<'p>(&self, plan: &'p Plan, hit: Hit) -> Result<Vec<(&'p [u8], f64)>> {
-        let (Position { part, document }, mut found) = (hit.position, Vec::new());
+        let Position { part, document } = hit.position;
+        let mut found = Vec::new();
         for (terms, weight) in plan.root.words() {
             for lists in terms.of_part(part) {
                 let mut hits = self.frequencies(terms, lists, Some(&[document]), Scoring::All)?;

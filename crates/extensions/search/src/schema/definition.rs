@@ -155,7 +155,8 @@ impl Definition {
             self.flags |= flag::NO_HIGHLIGHT;
         }
         let Some(text) = filter else { return Ok(()) };
-        let (mut properties, mut columns) = (Vec::new(), BTreeMap::new());
+        let mut properties = Vec::new();
+        let mut columns = BTreeMap::new();
         let expression = expression::parse(text, &mut |name| {
             Ok(*columns.entry(name.to_vec()).or_insert_with(|| {
                 properties.push((name != KEY_PROPERTY).then(|| self.locator(name)));

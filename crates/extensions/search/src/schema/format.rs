@@ -234,10 +234,12 @@ fn save_vector(options: &VectorOptions, is_multiple: bool, out: &mut Output<'_>)
 }
 
 pub(crate) fn load(input: &mut FieldReader<'_>, version: u16) -> Result<Definition> {
-    let (name, flags) = (string(input)?, input.unsigned()?);
+    let name = string(input)?;
+    let flags = input.unsigned()?;
     let fields: Vec<Field> = list(input, |input| load_field(input, version))?;
     let key_type = named(KEY_TYPES, &string(input)?).ok_or(INVALID)?;
-    let (prefixes, filter) = (list(input, string)?, optional(input)?);
+    let prefixes = list(input, string)?;
+    let filter = optional(input)?;
     let mut locator = || Ok(optional(input)?.map(|text| Locator::lenient(&text, key_type)));
     let mut definition = Definition {
         name,
@@ -281,8 +283,9 @@ pub(crate) fn load(input: &mut FieldReader<'_>, version: u16) -> Result<Definiti
 fn load_field(input: &mut FieldReader<'_>, version: u16) -> Result<Field> {
     let name = string(input)?;
     let path = if version >= 18 { optional(input)? } else { None };
-    let (kind, options, _sortable_position) =
-        (input.unsigned()?, input.unsigned()?, input.signed()?);
+    let kind = input.unsigned()?;
+    let options = input.unsigned()?;
+    let _sortable_position = input.signed()?;
     let kind = match kind {
         TEXT => FieldType::Text { weight: input.unsigned().and_then(|_number| input.double())? },
         TAG => FieldType::Tag {

@@ -113,7 +113,9 @@ impl VectorOptions {
         let algorithm = arguments.choice("vector similarity algorithm", ALGORITHMS)?;
         let name = name_of(ALGORITHMS, &algorithm);
         let mut list = arguments.counted("vector similarity number of parameters")?;
-        let (mut element, mut dimensions, mut metric) = (None, None, None);
+        let mut element = None;
+        let mut dimensions = None;
+        let mut metric = None;
         let space = ExactSpace { dimensions: 1, element: Element::Float32, metric: Metric::L2 };
         let mut options = VectorOptions::new(algorithm, space);
         while let Some(word) = list.next() {
@@ -175,8 +177,8 @@ impl VectorOptions {
             epsilon,
             compression,
         } = self;
-        let (element, metric) =
-            (name_of(ELEMENTS, &space.element), name_of(METRICS, &space.metric));
+        let element = name_of(ELEMENTS, &space.element);
+        let metric = name_of(METRICS, &space.metric);
         let mut tuning = match algorithm {
             Algorithm::Flat => String::new(),
             Algorithm::Hnsw => format!(

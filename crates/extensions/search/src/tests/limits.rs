@@ -5,7 +5,8 @@ use testnode::TestNode;
 
 /// Returns a node, and the steps of pipelines that would each take minutes or hours on it.
 fn slow_pipelines() -> (TestNode, [String; 3]) {
-    let (tags, text) = ("x,".repeat(5_000), "a".repeat(100_000));
+    let tags = "x,".repeat(5_000);
+    let text = "a".repeat(100_000);
     let node =
         node_with(&["ft.create i schema n numeric", &format!("hset a n 1 tags {tags} t {text}")]);
     let lists = "apply split(@tags) as a apply @a as b apply @a as c groupby 3 @a @b @c".to_owned();

@@ -34,7 +34,8 @@ fn a_filter_with_long_nested_sums_is_evaluated_replicated_and_loaded() {
 
 #[test]
 fn flat_lists_of_alternatives_work() {
-    let (mut node, filter) = (numbers(), list("@n==#", "||"));
+    let mut node = numbers();
+    let filter = list("@n==#", "||");
     run(&mut node, &format!("ft.create j filter {filter} schema n numeric"));
     node.table(&[
         ("ft.search j * nocontent", r#"[1, "a"]"#),

@@ -85,8 +85,8 @@ fn a_batch_of_deletions_fails_once_its_index_or_database_is_replaced() {
         ["ft.dropindex i", "ft.create i noscoreidx schema t text n numeric sortable g tag"];
     for lines in [&recreate[..], &recreate[..1], &["swapdb 0 1", "swapdb 0 1"]] {
         let mut node = runners();
-        let (digest, generation) =
-            (crate::purge::digest(&index(&node).definition()), index(&node).generation());
+        let digest = crate::purge::digest(&index(&node).definition());
+        let generation = index(&node).generation();
         let batch = format!("ft._purge 0 i 1 {} {generation}", digest.escape_ascii());
         assert_eq!(node.show(&batch), "1");
         for line in lines {

@@ -16,7 +16,8 @@ fn the_indexer_does_not_wait_for_a_slow_command_in_another_shard() {
     let mut node = node_with(&[CREATE]);
     maintain(&node);
     (0..100).for_each(|number| run(&mut node, &format!("hset d:{number} t red")));
-    let (index, server) = (index(&node), node.node());
+    let index = index(&node);
+    let server = node.node();
     let slow_command = server.data().keyspace().global_lock.reader_slot().unwrap();
     slow_command.enter();
     let (sender, receiver) = mpsc::channel();
@@ -35,7 +36,8 @@ fn changes_are_applied_during_a_merge() {
     let mut node = node_with(&[CREATE]);
     maintain(&node);
     (0..2_000).for_each(|number| run(&mut node, &format!("hset d:{number} t 'red w{number}'")));
-    let (index, server) = (index(&node), node.node());
+    let index = index(&node);
+    let server = node.node();
     index.catch_up(server);
     let node = RefCell::new(node);
     let changed = Cell::new(0);

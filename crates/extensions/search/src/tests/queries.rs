@@ -129,7 +129,9 @@ fn an_incomplete_result_has_a_warning() {
 #[test]
 fn a_running_query_loads_documents_as_they_were() {
     let mut node = library();
-    let (index, server, clock) = (index(&node), node.node(), Clock::unlimited(Thread::Worker));
+    let index = index(&node);
+    let server = node.node();
+    let clock = Clock::unlimited(Thread::Worker);
     let (_, loader) = index.view(server, &clock, Needs::default()).unwrap();
     let locator = index.definition().locator(b"n");
     let server = server.shared().unwrap();

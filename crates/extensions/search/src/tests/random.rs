@@ -25,7 +25,9 @@ fn words<'a>(fields: &'a Fields, name: &str, separator: char) -> Vec<&'a str> {
 }
 
 pub(super) fn query(random: &mut Random, depth: u64) -> (String, Predicate) {
-    let (one, other, low) = (word(random), word(random), random.below(10));
+    let one = word(random);
+    let other = word(random);
+    let low = random.below(10);
     match random.below(if depth == 0 { 7 } else { 12 }) {
         0 => (
             one.into(),
@@ -63,8 +65,8 @@ pub(super) fn query(random: &mut Random, depth: u64) -> (String, Predicate) {
             }),
         ),
         operator => {
-            let ((left, holds_left), (right, holds_right)) =
-                (query(random, depth - 1), query(random, depth - 1));
+            let (left, holds_left) = query(random, depth - 1);
+            let (right, holds_right) = query(random, depth - 1);
             match operator {
                 7 | 8 => (
                     format!("({left}) ({right})"),
@@ -84,7 +86,7 @@ pub(super) fn query(random: &mut Random, depth: u64) -> (String, Predicate) {
 fn write(random: &mut Random) -> String {
     let mut key =
         || format!("{}:{}", if random.one_in(10) { "other" } else { "d" }, random.below(KEYS));
-    let (key, target) = (key(), key());
+    let [key, target] = [(); 2].map(|()| key());
     let [first, second, third] = [(); 3].map(|()| word(random));
     let field = ["t", "u", "g", "n"][random.below(4) as usize];
     // Nothing expires between a query and its scan, only while the clock is advanced.
@@ -159,7 +161,8 @@ fn expected(node: &mut TestNode, holds: &Predicate) -> BTreeSet<String> {
 fn queries_match_a_scan_of_the_keys() {
     let mut matches = 0;
     for seed in 0..4 {
-        let (mut node, random) = (node_with(&[CREATE]), &mut Random::from_seed(seed));
+        let mut node = node_with(&[CREATE]);
+        let random = &mut Random::from_seed(seed);
         for step in 0..300 {
             disturb(&mut node, random);
             let (text, holds) = query(random, 3);
@@ -198,7 +201,8 @@ fn queries_match_a_scan_of_the_keys() {
 
 #[test]
 fn rewriting_all_documents_does_not_grow_the_index() {
-    let (mut node, mut sizes) = (node_with(&[CREATE]), Vec::new());
+    let mut node = node_with(&[CREATE]);
+    let mut sizes = Vec::new();
     for round in 0..6 {
         for number in 0..2_000 {
             run(&mut node, &format!("hset d:{number} t 'red w{round}x{number}' n {round}"));

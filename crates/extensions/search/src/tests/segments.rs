@@ -102,7 +102,8 @@ fn groups_from_columns_and_from_rows_match_a_scan() {
             number(fields).inspect(|&value| groups.entry(&fields["g"]).or_default().push(value));
         }
         let row = |(tag, values): (&&str, &Vec<i64>)| {
-            let (count, sum) = (values.len(), values.iter().sum::<i64>());
+            let count = values.len();
+            let sum = values.iter().sum::<i64>();
             vec![
                 tag.to_string(),
                 count.to_string(),
@@ -127,7 +128,8 @@ fn a_cursor_returns_its_snapshot_while_keys_change_and_segments_merge() {
     let random = &mut Random::from_seed(3);
     let (mut node, _) = corpus(random);
     for steps in ["", "filter exists(@__key)", "sortby 1 @__key max 9999"] {
-        let (all, text) = (documents(&mut node), "@g:{red}");
+        let all = documents(&mut node);
+        let text = "@g:{red}";
         let matches = all.iter().filter(|(_, fields)| fields["g"] == "red");
         let expected: Vec<_> =
             matches.map(|(key, fields)| vec![key.clone(), fields["t"].clone()]).collect();

@@ -29,14 +29,16 @@ impl Case {
     }
 
     fn write(&mut self, number: u64) {
-        let (vector, key) = (self.random.next_u64().to_le_bytes(), number.to_string());
+        let vector = self.random.next_u64().to_le_bytes();
+        let key = number.to_string();
         self.node.value(&[b"hset", key.as_bytes(), b"v", &vector, b"n", key.as_bytes()]);
         self.vectors.insert(number, vector);
     }
 
     /// Checks KNN and range queries among the documents below `end`.
     fn check(&mut self, end: u64) {
-        let (mut found, mut expected) = (0, 0);
+        let mut found = 0;
+        let mut expected = 0;
         for _ in 0..10 {
             let query = self.random.next_u64().to_le_bytes();
             let distance = |vector: &Vector| {
@@ -193,7 +195,8 @@ fn recall_is_high_with_compression() {
         let field = format!(
             "svs-vamana 12 type float32 dim 32 distance_metric {metric} compression lvq8 construction_window_size 40 search_window_size 50"
         );
-        let (mut node, mut hits) = (node_with_vectors(&field, vectors.iter()), 0);
+        let mut node = node_with_vectors(&field, vectors.iter());
+        let mut hits = 0;
         for query in queries {
             // The terms that are the same for all vectors are left out.
             let rank = |vector: &Vec<f32>| match metric {

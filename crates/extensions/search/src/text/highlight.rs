@@ -40,8 +40,10 @@ pub(crate) fn find(
     stop_words: &StopWords,
     is_match: impl Fn(&[u8]) -> Result<bool>,
 ) -> Result<Vec<Match>> {
-    let (mut words, mut word, mut position, mut matches) =
-        (Words::new(text, language), Vec::new(), 0, Vec::new());
+    let mut words = Words::new(text, language);
+    let mut word = Vec::new();
+    let mut position = 0;
+    let mut matches = Vec::new();
     while let Some(bytes) = words.next(&mut word) {
         if !stop_words.contains(&word) {
             position += 1;
@@ -55,7 +57,8 @@ pub(crate) fn find(
 
 /// Returns the part `range` of `text`, with tags around the `matches` in it.
 pub(crate) fn mark(text: &[u8], range: Range<usize>, matches: &[Match], tags: &Tags) -> Bytes {
-    let (mut out, mut at) = (Vec::new(), range.start);
+    let mut out = Vec::new();
+    let mut at = range.start;
     for Match { bytes, .. } in matches {
         for part in [&text[at..bytes.start], &tags.open, &text[bytes.clone()], &tags.close] {
             out.extend_from_slice(part);

@@ -74,7 +74,9 @@ fn matches_wildcard(pattern: &[u8], text: &[u8]) -> bool {
         at + 1 + text[at + 1..].iter().take_while(|&&byte| is_continuation(byte)).count()
     };
     // After a mismatch, the last star takes one more character.
-    let (mut at, mut position, mut star) = (0, 0, None);
+    let mut at = 0;
+    let mut position = 0;
+    let mut star = None;
     while position < text.len() {
         (at, position) = match (&pattern[at..], star) {
             ([b'*', ..], _) => *star.insert((at + 1, position)),
@@ -96,7 +98,8 @@ fn characters(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 pub(crate) fn compare_fuzzy(word: &[u8], term: &[u8], limit: usize, to_prefix: bool) -> Match {
     // The distances from each prefix of `word` to the first `len` bytes of `term`. Their minimum never decreases.
     let mut row: SmallVec<[usize; 24]> = (0..=characters(word).count()).collect();
-    let (mut closest, mut len) = (row[row.len() - 1], 0);
+    let mut closest = row[row.len() - 1];
+    let mut len = 0;
     for character in characters(term) {
         len += character.len();
         let mut diagonal = row[0];

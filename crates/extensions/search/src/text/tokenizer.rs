@@ -30,7 +30,8 @@ fn is_english_stop_word(word: &[u8]) -> bool {
 #[inline]
 pub(crate) fn is_separator(byte: u8) -> bool {
     const TABLE: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0u8);
+        let mut table = [false; 256];
+        let mut byte = 0u8;
         while byte < 128 {
             table[byte as usize] = !byte.is_ascii_alphanumeric() && byte != b'_' && byte != b'\\';
             byte += 1;

@@ -150,7 +150,9 @@ fn declare(cx: &mut Context<'_>, key: &[u8], event: Event, is_stored: bool) {
 }
 
 fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, timestamp, value) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let timestamp = args.bytes()?;
+    let value = args.bytes()?;
     let sample = parse_sample(cx, timestamp, value)?;
     let policy = match args.left() {
         0 => Ok(None),
@@ -218,12 +220,14 @@ fn increment(
     sign: f64,
     name: &'static &'static str,
 ) -> CommandResult {
-    let (key, text) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let text = args.bytes()?;
     let last = match links::existing(&mut cx.keys, key) {
         Err(Error::NoKey) => None,
         found => Some(found?.last_or_zero()),
     };
-    let (change, keywords) = (parse_double(text).ok_or(Error::Increment)?, Keywords::new(cx, args));
+    let change = parse_double(text).ok_or(Error::Increment)?;
+    let keywords = Keywords::new(cx, args);
     let previous = last.unwrap_or_default();
     let at = match keywords.argument("TIMESTAMP", Error::Timestamp)? {
         // Redis replicates the command without a timestamp, and the clock of its host may be ahead.

@@ -119,7 +119,8 @@ pub(super) fn create_implicitly(
         let name = rule.aggregator.name().to_uppercase();
         let [duration, alignment] =
             [rule.grid.duration, rule.grid.alignment].map(|number| number.to_string());
-        let (name, duration) = (name.as_bytes(), duration.as_bytes());
+        let name = name.as_bytes();
+        let duration = duration.as_bytes();
         let labels = labels
             .iter()
             .chain([(&b"aggregation"[..], name), (b"time_bucket", duration)])

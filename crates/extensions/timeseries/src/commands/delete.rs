@@ -25,7 +25,8 @@ pub(super) const DEL: Command = command(
 );
 
 fn delete(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, range) = (args.key()?, parse_range(args.bytes()?, args.bytes()?)?);
+    let key = args.key()?;
+    let range = parse_range(args.bytes()?, args.bytes()?)?;
     let series = Shared::of(cx.keys.peek(key).ok_or(Error::NoKey)?).ok_or(Error::WrongType)?;
     // Such a bucket cannot be aggregated again.
     let mut incomplete = series

@@ -32,7 +32,8 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 1 {
         return Err(Error::Arity(INFO.spec.name).into());
     }
-    let (series, is_debug) = (links::read(&mut cx.keys, key)?, args.take_token("DEBUG"));
+    let series = links::read(&mut cx.keys, key)?;
+    let is_debug = args.take_token("DEBUG");
     let has_source = links::incoming(&mut cx.keys, key, &series).is_some();
     let rules: Vec<_> =
         series.rules.iter().filter(|rule| links::is_valid(&mut cx.keys, key, rule)).collect();

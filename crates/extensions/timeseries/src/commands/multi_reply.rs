@@ -61,7 +61,8 @@ fn write_groups(
     reply::items(out, groups.len());
     for (value, members) in groups {
         let keys: Vec<&[u8]> = members.iter().map(|one| &*one.key).collect();
-        let (reducer, sources) = (grouping.reducer.name().as_bytes(), keys.join(&b','));
+        let reducer = grouping.reducer.name().as_bytes();
+        let sources = keys.join(&b',');
         let labels =
             [(grouping.label, value), (b"__reducer__", reducer), (b"__source__", &sources)];
         // In RESP3, the metadata replaces the last two labels.
@@ -85,7 +86,8 @@ fn reduce(members: &[&Match], Grouping { reducer, direction, count, .. }: Groupi
     let mut samples: Vec<_> = rows.map(|(&at, &value)| Sample { at, value }).collect();
     samples.sort_by_key(|sample| direction.sort_key(sample.at));
     let combine = |same: &[Sample]| {
-        let (mut accumulator, mut has_result) = (Accumulator::new(reducer), reducer.is_count());
+        let mut accumulator = Accumulator::new(reducer);
+        let mut has_result = reducer.is_count();
         for sample in same.iter().filter(|sample| reducer.accepts(sample.value)) {
             accumulator.add(reducer, *sample);
             has_result = true;

@@ -71,7 +71,8 @@ fn get(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 1 {
         return Err(Error::Arity(GET.spec.name).into());
     }
-    let (series, includes_latest) = (links::read(&mut cx.keys, key)?, args.take_token("LATEST"));
+    let series = links::read(&mut cx.keys, key)?;
+    let includes_latest = args.take_token("LATEST");
     args.end().map_err(|_| Error::Wrong("3rd argument"))?;
     let sample = latest(&mut cx.keys, key, &series, includes_latest).or(series.samples.last());
     reply::row(

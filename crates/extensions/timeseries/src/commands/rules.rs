@@ -74,7 +74,8 @@ fn roles(keys: &mut Keys<'_>, key: &[u8]) -> Result<(bool, bool), Error> {
 }
 
 fn create_rule(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination) = (args.key()?, args.key()?);
+    let source = args.key()?;
+    let destination = args.key()?;
     let rule = parse_rule(destination, &Keywords::new(cx, args))?;
     if source == destination {
         return Err(Error::RuleToItself.into());
@@ -97,7 +98,8 @@ fn create_rule(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn delete_rule(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination) = (args.key()?, args.key()?);
+    let source = args.key()?;
+    let destination = args.key()?;
     let rule = links::existing(&mut cx.keys, source)?.rule_to(destination).cloned();
     if !rule.is_some_and(|rule| links::is_valid(&mut cx.keys, source, &rule)) {
         return Err(Error::NoRule.into());

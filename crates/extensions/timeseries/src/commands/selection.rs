@@ -80,7 +80,8 @@ pub(super) struct Selection<'a> {
 impl<'a> Selection<'a> {
     /// Parses the arguments of TS.QUERYINDEX.
     pub(super) fn of_keys(keywords: &Keywords<'a>) -> Result<Selection<'a>, Error> {
-        let (filter, labels) = (Filter::parse(&keywords.words)?, LabelChoice::Selected(Vec::new()));
+        let filter = Filter::parse(&keywords.words)?;
+        let labels = LabelChoice::Selected(Vec::new());
         Ok(Selection { filter, projection: Projection::Key, labels, grouping: None })
     }
 
@@ -98,14 +99,16 @@ impl<'a> Selection<'a> {
             [_] => return Err(Error::NoPredicates),
             [_, predicates @ ..] => Filter::parse(predicates)?,
         };
-        let (projection, labels) = (Projection::Labels(label), LabelChoice::Selected(Vec::new()));
+        let projection = Projection::Labels(label);
+        let labels = LabelChoice::Selected(Vec::new());
         Ok(Selection { filter, projection, labels, grouping: None })
     }
 
     /// Parses the arguments of TS.MGET.
     pub(super) fn of_last(keywords: &Keywords<'a>) -> Result<Selection<'a>, Error> {
         let predicates = keywords.after("FILTER").ok_or(keywords.arity())?;
-        let (labels, filter) = (label_choice(keywords)?, Filter::parse(predicates)?);
+        let labels = label_choice(keywords)?;
+        let filter = Filter::parse(predicates)?;
         let projection = Projection::Last { includes_latest: keywords.has("LATEST") };
         Ok(Selection { filter, projection, labels, grouping: None })
     }

@@ -83,7 +83,8 @@ impl Limits {
 }
 
 fn read(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, cursor) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let cursor = args.bytes()?;
     let limits = Limits::parse(&Keywords::new(cx, args))?;
     let series = cx.keys.find(key).map(|entry| Shared::of(entry).ok_or(CommandError::WrongType));
     let last = series.iter().flatten().find_map(|series| series.samples.last());

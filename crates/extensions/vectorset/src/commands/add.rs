@@ -132,7 +132,8 @@ impl Addition<'_> {
 }
 
 fn vadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, addition) = (args.key()?, parse(args)?);
+    let key = args.key()?;
+    let addition = parse(args)?;
     let mut prepared = None;
     if addition.is_cas
         && !is_single_threaded(cx)

@@ -110,7 +110,8 @@ fn find<'a>(
 }
 
 fn vemb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let is_raw = args.left() > 0;
     while args.take_token("RAW") {}
     args.end().map_err(|_| invalid("option"))?;
@@ -118,7 +119,8 @@ fn vemb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.null();
         return Ok(());
     };
-    let (space, vector) = (set.space, set.graph.vector(node));
+    let space = set.space;
+    let vector = set.graph.vector(node);
     if is_raw {
         let has_range = space.quantization == Quantization::Q8;
         cx.reply.array(3 + usize::from(has_range));
@@ -152,7 +154,9 @@ fn vismember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn vlinks(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, with_scores) = (args.key()?, args.bytes()?, args.take_token("WITHSCORES"));
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let with_scores = args.take_token("WITHSCORES");
     args.end().map_err(|_| CommandError::Arity("VLINKS".into()))?;
     let Some((set, node)) = find(&mut cx.keys, key, name)? else {
         cx.reply.null();
@@ -178,7 +182,8 @@ fn vlinks(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn vrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let element = find(&mut cx.keys, key, name)?.map(|(set, node)| (set.graph.len(), node));
     if let Some((len, node)) = element {
         if len == 1 {
@@ -194,7 +199,9 @@ fn vrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn vsetattr(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, json) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let json = args.bytes()?;
     let node = find(&mut cx.keys, key, name)?.map(|(_, node)| node);
     if let Some(node) = node {
         cx.keys.edit_extension(key, |set: &mut VectorSet| set.names.set_attributes(node, json))?;

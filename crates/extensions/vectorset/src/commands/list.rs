@@ -67,7 +67,8 @@ fn vrandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
         return Ok(());
     };
-    let (len, mut random) = (set.graph.len(), Random::from_system());
+    let len = set.graph.len();
+    let mut random = Random::from_system();
     let mut below = |bound: NodeId| NodeId::try_from(random.below(bound.into())).unwrap_or(0);
     match count {
         None => cx.reply.bulk(&set.names.get(below(len)).name),
@@ -87,7 +88,8 @@ fn vrandmember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             let mut moved = HashMap::new();
             cx.reply.array(count as usize);
             for last in (len - count..len).rev() {
-                let (at, replacement) = (below(last + 1), *moved.get(&last).unwrap_or(&last));
+                let at = below(last + 1);
+                let replacement = *moved.get(&last).unwrap_or(&last);
                 cx.reply.bulk(&set.names.get(moved.insert(at, replacement).unwrap_or(at)).name);
             }
         }
@@ -105,7 +107,9 @@ fn bound(text: &[u8]) -> Option<Bound<&[u8]>> {
 }
 
 fn vrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, start, end) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let start = args.bytes()?;
+    let end = args.bytes()?;
     let count = last_count(args, "VRANGE", "ERR invalid COUNT value")?;
     let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
     let lower = bound(start).ok_or_else(|| invalid("start range format"))?;

@@ -181,7 +181,8 @@ fn vsim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     };
     let value = extension_value(entry).ok_or(CommandError::WrongType)?.clone();
     let set = value.get::<VectorSet>().ok_or(CommandError::WrongType)?;
-    let (values, options) = (parse_query(args, set)?, parse_options(args)?);
+    let values = parse_query(args, set)?;
+    let options = parse_options(args)?;
     if !options.holds_lock && !is_single_threaded(cx) {
         cx.unlock_key();
     }

@@ -31,7 +31,8 @@ pub(super) fn dimension_mismatch(given: usize, expected: usize) -> CommandError 
 }
 
 pub(super) fn project(projection: &Projection, values: &[f32]) -> Result<Vec<f32>, CommandError> {
-    let (given, expected) = (values.len(), projection.input_dimensions);
+    let given = values.len();
+    let expected = projection.input_dimensions;
     if given != expected {
         return Err(CommandError::text(format!(
             "ERR Input dimension mismatch for projection - got {given} but projection expects {expected}"

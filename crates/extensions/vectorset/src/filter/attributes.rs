@@ -63,7 +63,8 @@ fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
     if !text.contains(&b'\\') {
         return text.into();
     }
-    let (mut plain, mut bytes) = (Vec::new(), text.iter().copied());
+    let mut plain = Vec::new();
+    let mut bytes = text.iter().copied();
     while let Some(byte) = bytes.next() {
         plain.push(match (byte == b'\\').then(|| bytes.next()).flatten() {
             Some(b'n') => b'\n',

@@ -8,7 +8,8 @@ use std::path::Path;
 fn load(text: &str) -> Result<Users, String> {
     let commands = commands();
     let context = RuleContext { commands: &commands, all_channels: false };
-    let (disk, path) = (MemoryDisk::default(), Path::new("users.acl"));
+    let disk = MemoryDisk::default();
+    let path = Path::new("users.acl");
     disk.put(path, text.as_bytes());
     read(&disk, path, Users::new(&context, b""), &context).map_err(|error| error.to_string())
 }
@@ -74,7 +75,8 @@ fn a_role_in_the_file_replaces_that_of_the_configuration() {
     let lines = ConfigLines { roles: line("r +get ~*"), users: line("u role=r") };
     let users = Users::configured(&context, b"", &lines).unwrap();
     assert!(allows(&users, "get k"));
-    let (disk, path) = (MemoryDisk::default(), Path::new("users.acl"));
+    let disk = MemoryDisk::default();
+    let path = Path::new("users.acl");
     disk.put(path, b"role r +set ~*");
     let users = read(&disk, path, users, &context).unwrap();
     assert!(allows(&users, "set k") && !allows(&users, "get k"));

@@ -254,7 +254,8 @@ impl MemoryDisk {
     pub fn put(&self, path: &Path, bytes: &[u8]) {
         let mut state = self.state.lock();
         let file = state.contents.len();
-        let (durable, bytes) = (bytes.to_vec(), bytes.to_vec());
+        let durable = bytes.to_vec();
+        let bytes = bytes.to_vec();
         let written = clock::unix();
         state.contents.push(Content { durable, changes: Vec::new(), bytes, written });
         let change = DirectoryChange::Link(path.to_owned(), file);
@@ -530,7 +531,9 @@ mod tests {
 
     #[test]
     fn only_synced_data_is_guaranteed_to_survive() {
-        let (mut lost, mut torn, mut unnamed) = (false, false, false);
+        let mut lost = false;
+        let mut torn = false;
+        let mut unnamed = false;
         for seed in 0..200 {
             let mut random = Random::from_seed(seed);
             let disk = MemoryDisk::default();

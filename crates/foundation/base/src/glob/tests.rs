@@ -89,7 +89,8 @@ fn hostile_patterns_take_bounded_steps() {
     let pattern = "*a".repeat(1000) + "b";
     let text = "a".repeat(2000);
     check(pattern.as_bytes(), text.as_bytes(), false);
-    let (fits, text) = ("*?".repeat(1000), "a".repeat(1001));
+    let fits = "*?".repeat(1000);
+    let text = "a".repeat(1001);
     check(fits.as_bytes(), text.as_bytes(), true);
     check(("*?".to_owned() + &fits).as_bytes(), text.as_bytes(), false);
     let classes = "*[aaaaaaaaaa]".repeat(80) + "c";
@@ -110,7 +111,8 @@ fn model(pattern: &[u8], text: &[u8]) -> bool {
 proptest! {
     #[test]
     fn agrees_with_the_definition(pattern in "[*?ab\\[\\]^\\\\-]{0,9}", text in "[ab\\]-]{1,9}") {
-        let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
+        let pattern = pattern.as_bytes();
+        let text = text.as_bytes();
         prop_assert_eq!(matches(pattern, text, false), model(pattern, text));
     }
 

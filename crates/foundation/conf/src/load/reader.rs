@@ -195,7 +195,8 @@ impl Reader {
             // Omit the rules after the name, because they may contain a password.
             let subject = String::from_utf8_lossy(subject);
             let text = format!("{keyword} {} ...", subject.split(' ').next().unwrap_or_default());
-            let (origin, arguments) = (origin.clone(), arguments.to_vec());
+            let origin = origin.clone();
+            let arguments = arguments.to_vec();
             lines.push(ForeignLine { origin, line_number, text, arguments });
             return Ok(());
         }

@@ -50,7 +50,8 @@ pub fn lines(row: &Row, value: &Plain, force: bool) -> Vec<Vec<u8>> {
         }
         Plain::OutputLimits(limits) => {
             let classes = CLASSES_WRITTEN.iter().zip(limits.iter()).map(|(class, limit)| {
-                let (hard, soft) = (memory(limit.hard_bytes), memory(limit.soft_bytes));
+                let hard = memory(limit.hard_bytes);
+                let soft = memory(limit.soft_bytes);
                 format!("{name} {class} {hard} {soft} {}", limit.soft_seconds).into_bytes()
             });
             classes.collect()

@@ -66,7 +66,8 @@ fn changed_lines_change_in_place_and_keep_their_comments() {
 
 #[test]
 fn user_lines_match_the_current_users() {
-    let (open, closed) = ("default on nopass ~* &* +@all", "default on #12ab ~* &* +@all");
+    let open = "default on nopass ~* &* +@all";
+    let closed = "default on #12ab ~* &* +@all";
     let alice = "alice on (~a\"b +get)";
     for (old, lines, usual, expected) in [
         // An unmodified default user needs no line, but an existing line is corrected.
@@ -181,7 +182,8 @@ fn computed_settings_are_not_written() {
 #[test]
 fn a_value_of_an_include_is_overruled_even_by_a_default() {
     let dir = tempfile::tempdir().unwrap();
-    let (main, part) = (dir.path().join("main.conf"), dir.path().join("part.inc"));
+    let main = dir.path().join("main.conf");
+    let part = dir.path().join("part.inc");
     fs::write(&part, "maxmemory 6gb\nrequirepass x\nreplicaof a 1\nhz 20\n").unwrap();
     let old = format!("include {}\ndir /\n", part.display());
     fs::write(&main, &old).unwrap();

@@ -9,8 +9,10 @@ type Request = Vec<Vec<u8>>;
 
 /// Feeds `input` to the parser in pieces split at `cuts`, and consumes each request as the server does.
 fn run(input: &[u8], cuts: &[usize], limits: Limits) -> (Vec<Request>, Option<ProtocolError>) {
-    let (mut parser, mut out) = (Parser::new(), Arguments::new());
-    let (mut buffer, mut requests) = (Vec::new(), Vec::new());
+    let mut parser = Parser::new();
+    let mut out = Arguments::new();
+    let mut buffer = Vec::new();
+    let mut requests = Vec::new();
     let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut % (input.len() + 1)).collect();
     cuts.extend([0, input.len()]);
     cuts.sort_unstable();
@@ -172,7 +174,8 @@ fn messages_match_redis() {
 
 #[test]
 fn announced_counts_allocate_nothing() {
-    let (mut parser, mut out) = (Parser::new(), Arguments::new());
+    let mut parser = Parser::new();
+    let mut out = Arguments::new();
     let progress = parser.parse(b"*2147483647\r\n$1\r\na\r\n", &Limits::default(), &mut out);
     assert_eq!(progress, Ok(Progress::Incomplete { needed_hint: 1 }));
     assert!(parser.partial.capacity() <= 16 && out.ranges.capacity() <= 16);
@@ -180,7 +183,8 @@ fn announced_counts_allocate_nothing() {
 
 #[test]
 fn a_large_bulk_is_awaited_by_its_length() {
-    let (mut parser, mut out) = (Parser::new(), Arguments::new());
+    let mut parser = Parser::new();
+    let mut out = Arguments::new();
     let mut buffer = b"*2\r\n$3\r\nSET\r\n$100000\r\n".to_vec();
     let head = buffer.len();
     let progress = parser.parse(&buffer, &Limits::default(), &mut out);
@@ -194,7 +198,8 @@ fn a_large_bulk_is_awaited_by_its_length() {
 
 #[test]
 fn large_requests_release_their_memory() {
-    let (mut parser, mut out) = (Parser::new(), Arguments::new());
+    let mut parser = Parser::new();
+    let mut out = Arguments::new();
     let request = command(&vec!["x"; 5000]);
     let half = request.len() / 2;
     let limits = Limits::default();

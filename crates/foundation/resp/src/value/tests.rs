@@ -194,7 +194,9 @@ proptest! {
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len() + 1)).collect();
         cuts.push(bytes.len());
         cuts.sort_unstable();
-        let (mut decoder, mut front, mut read) = (Decoder::new(), 0, Vec::new());
+        let mut decoder = Decoder::new();
+        let mut front = 0;
+        let mut read = Vec::new();
         for cut in cuts {
             while let Some((value, consumed)) = decoder.decode(&bytes[front..cut.max(front)]).unwrap() {
                 read.push(value);

@@ -166,7 +166,8 @@ fn sizes_are_classes() {
         (128, 9, true, 192),
     ];
     for (key_len, value_len, expires, expected) in rows {
-        let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
+        let key = vec![b'k'; key_len];
+        let value = vec![b'v'; value_len];
         let expire_at = expires.then_some(Millis(1));
         let entry = Entry::<u8>::new(&key, NewValue::Bytes(&value), expire_at);
         assert_eq!(entry.allocated_bytes(), expected, "{key_len} + {value_len}");

@@ -23,7 +23,8 @@ fn value() -> impl Strategy<Value = i64> {
 proptest! {
     #[test]
     fn an_intset_is_an_ordered_set(edits in prop::collection::vec((any::<bool>(), value()), 0..80)) {
-        let (mut set, mut model) = (IntsetBuf::new(), BTreeSet::new());
+        let mut set = IntsetBuf::new();
+        let mut model = BTreeSet::new();
         for (insert, value) in edits {
             if insert {
                 prop_assert_eq!(set.insert(value), model.insert(value));

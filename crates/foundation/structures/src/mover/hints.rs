@@ -83,8 +83,10 @@ impl Hints {
     /// # Safety
     /// `at` must point into an allocation of the global allocator.
     pub(super) unsafe fn enter_arena(&self, mut at: *const u8, current: &mut Option<c_uint>) {
-        let (mut arena, mut len): (c_uint, _) = (0, size_of::<c_uint>());
-        let (name, new) = (self.lookup.as_ptr(), (&raw mut at).cast());
+        let mut arena: c_uint = 0;
+        let mut len = size_of::<c_uint>();
+        let name = self.lookup.as_ptr();
+        let new = (&raw mut at).cast();
         // SAFETY: 1. The call reads a pointer from `at`, and writes an integer to `arena`. 2. As in `query`.
         let error = unsafe {
             mallctlbymib(
@@ -97,7 +99,8 @@ impl Hints {
             )
         };
         if error == 0 && current.replace(arena) != Some(arena) {
-            let (name, new) = (self.thread_arena.as_ptr(), (&raw mut arena).cast());
+            let name = self.thread_arena.as_ptr();
+            let new = (&raw mut arena).cast();
             // SAFETY: 1. The call reads an integer from `arena`, and writes nothing.
             unsafe { mallctlbymib(name, 2, ptr::null_mut(), ptr::null_mut(), new, len) };
         }
@@ -126,7 +129,8 @@ impl Hints {
 
 /// Returns the numeric form of the name of an allocator control, which has `PARTS` parts.
 fn resolve<const PARTS: usize>(name: &CStr) -> Option<[usize; PARTS]> {
-    let (mut parts, mut len) = ([0; PARTS], PARTS);
+    let mut parts = [0; PARTS];
+    let mut len = PARTS;
     // SAFETY: 1. The name is NUL-terminated. 2. `len` is the number of words in `parts`.
     let error = unsafe { mallctlnametomib(name.as_ptr(), parts.as_mut_ptr(), &raw mut len) };
     (error == 0 && len == PARTS).then_some(parts)

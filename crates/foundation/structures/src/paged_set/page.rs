@@ -377,11 +377,13 @@ impl Page {
                 self.external = None;
             }
         }
-        let (before, records) = (self.records_len(index), self.records_len(count));
+        let before = self.records_len(index);
+        let records = self.records_len(count);
         let total = self.bytes.len();
         let gone = record_len(code);
         self.bytes.copy_within(total - records..total - before - gone, total - records + gone);
-        let (tag, code) = (HEAD + index, HEAD + count + index);
+        let tag = HEAD + index;
+        let code = HEAD + count + index;
         self.bytes.copy_within(tag + 1..code, tag);
         self.bytes.copy_within(code + 1..HEAD + 2 * count, code - 1);
         self.set_len(count - 1);
@@ -394,7 +396,8 @@ impl Page {
 
     /// Sets or removes the expiry of the member at `index`. The member's index may change.
     pub(super) fn set_expire_at(&mut self, index: usize, at: Option<Millis>) {
-        let (tag, code) = (self.tags()[index], self.codes()[index]);
+        let tag = self.tags()[index];
+        let code = self.codes()[index];
         match at {
             Some(at) if code > EXTERNAL => {
                 let begin = self.bytes.len() - self.records_len(index + 1);
@@ -418,8 +421,8 @@ impl Page {
 
     /// Moves the members for which `selected` is true to a new page.
     pub(super) fn split_off(&mut self, selected: &[bool]) -> Page {
-        let (mut stay, mut gone) =
-            (self.builder_for(selected, false), self.builder_for(selected, true));
+        let mut stay = self.builder_for(selected, false);
+        let mut gone = self.builder_for(selected, true);
         let external = self.external.take().map_or_else(Vec::new, |external| *external);
         let mut external = external.into_iter();
         for ((&tag, &code), (record, &selected)) in
@@ -456,7 +459,8 @@ impl Page {
             *self = other;
             return;
         }
-        let (count, more) = (self.len(), other.len());
+        let count = self.len();
+        let more = other.len();
         let bytes = other.records_len(more);
         let records = self.reserve(more, bytes);
         self.bytes.copy_within(HEAD + count..HEAD + 2 * count, HEAD + count + more);

@@ -133,7 +133,8 @@ impl Pair {
     }
 
     fn insert(&mut self, number: u32, at: Option<u64>) {
-        let (member, at) = (member(number), at.map(Millis));
+        let member = member(number);
+        let at = at.map(Millis);
         let is_new = !self.model.contains_key(&member);
         assert_eq!(
             self.set.insert((self.hash)(&member), &member, at, &self.hash, &mut self.snapshot),
@@ -158,7 +159,8 @@ impl Pair {
             Step::Grow(from) => (from..from + 60).for_each(|number| self.insert(number, None)),
             Step::Shrink(from) => (from..from + 60).for_each(|number| self.remove(number)),
             Step::Expire(number, at) => {
-                let (member, at) = (member(number), at.map(Millis));
+                let member = member(number);
+                let at = at.map(Millis);
                 let held = self.model.get_mut(&member).map(|held| *held = at).is_some();
                 assert_eq!(
                     self.set.set_expire_at((self.hash)(&member), &member, at, &mut self.snapshot),
@@ -175,7 +177,9 @@ impl Pair {
 
     /// Relocates every page, which must not change the contents.
     fn relocate(&mut self) {
-        let (mut seen, mut cursor, mut mover) = (0, 0, Mover::of_all());
+        let mut seen = 0;
+        let mut cursor = 0;
+        let mut mover = Mover::of_all();
         loop {
             let members;
             (members, cursor) = self.set.relocate_some(cursor, &mut mover);
@@ -227,7 +231,8 @@ impl Pair {
     /// Runs one snapshot step. After the last step, checks that exactly the initial members were saved.
     fn step_snapshot(&mut self) {
         if self.snapshot.cursor == 0 {
-            let (scan_epoch, expected) = (self.snapshot.scan_epoch + 1, self.model.clone());
+            let scan_epoch = self.snapshot.scan_epoch + 1;
+            let expected = self.model.clone();
             self.snapshot = SnapshotScan { scan_epoch, expected, ..SnapshotScan::default() };
         }
         let Pair { set, snapshot, .. } = self;
@@ -285,7 +290,8 @@ proptest! {
 fn scan_visits_everything_once_if_nothing_changes() {
     for count in [0, 1, 16, 17, 50, 113, amount(999), amount(20_000)] {
         let set = filled(count);
-        let (mut seen, mut cursor) = (Vec::new(), 0);
+        let mut seen = Vec::new();
+        let mut cursor = 0;
         loop {
             cursor = set.scan(cursor, |member| seen.push(member.bytes.to_vec()));
             if cursor == 0 {
@@ -303,7 +309,8 @@ fn scan_visits_everything_once_if_nothing_changes() {
 fn scan_terminates_from_any_cursor() {
     let set = filled(amount(5_000));
     for cursor in [1, 77, 1 << 40, u64::MAX, u64::MAX - 1] {
-        let (mut at, mut calls) = (cursor, 0);
+        let mut at = cursor;
+        let mut calls = 0;
         loop {
             at = set.scan(at, |_| ());
             calls += 1;

@@ -79,7 +79,8 @@ mod tests {
     fn building_equals_inserting_one_by_one() {
         for len in [0, 1, 90, 200, if cfg!(miri) { 2 } else { 7_000 }] {
             let mut random = Random::from_seed(len);
-            let (mut builder, mut model) = (SortedBuilder::new(hash, 150), SortedIndex::new(hash));
+            let mut builder = SortedBuilder::new(hash, 150);
+            let mut model = SortedIndex::new(hash);
             for (_, score) in (0..len).zip([2.5, -0.0, 0.0, -1.0].into_iter().cycle()) {
                 // With 8 bytes of member, only a score of 1 byte fits the smallest size class.
                 let member = random.below(len).to_le_bytes();

@@ -41,7 +41,9 @@ mod tests {
         }
         let copy = sorted.clone();
         let mut mover = Mover::of_all();
-        let (mut cursor, mut rank, mut seen) = (0, 0, 0);
+        let mut cursor = 0;
+        let mut rank = 0;
+        let mut seen = 0;
         loop {
             let members;
             (members, cursor) = sorted.relocate_members(cursor, &mut mover);

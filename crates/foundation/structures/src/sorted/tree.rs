@@ -21,7 +21,8 @@ struct Child {
 
 impl Child {
     fn of(node: Node) -> Option<Child> {
-        let (count, first) = (node.count(), node.first()?);
+        let count = node.count();
+        let first = node.first()?;
         Some(Child { node: Box::new(node), count, first })
     }
 }

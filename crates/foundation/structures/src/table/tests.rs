@@ -189,7 +189,9 @@ proptest! {
         let mut table = filled(start);
         let stays: BTreeSet<u32> = (0..start).filter(|_| random.one_in(3)).collect();
         let mut others: Vec<u32> = (0..start).filter(|number| !stays.contains(number)).collect();
-        let (mut seen, mut cursor, mut fresh) = (BTreeSet::new(), 0, start);
+        let mut seen = BTreeSet::new();
+        let mut cursor = 0;
+        let mut fresh = start;
         let mut grows = random.one_in(2);
         let mut calls = 0;
         loop {
@@ -225,7 +227,8 @@ proptest! {
 fn scan_visits_everything_once_if_nothing_changes() {
     for count in [0, 1, 7, 8, 50, 113, amount(999), amount(20_000)] {
         let mut table = filled(count);
-        let (mut seen, mut cursor) = (Vec::new(), 0);
+        let mut seen = Vec::new();
+        let mut cursor = 0;
         loop {
             cursor = table.scan_mut(cursor, |entry| seen.push(number_of(&entry.value())));
             if cursor == 0 {
@@ -241,7 +244,8 @@ fn scan_visits_everything_once_if_nothing_changes() {
 fn scan_terminates_from_any_cursor() {
     let table = filled(amount(5_000));
     for cursor in [1, 77, 1 << 40, u64::MAX, u64::MAX - 1] {
-        let (mut at, mut calls) = (cursor, 0);
+        let mut at = cursor;
+        let mut calls = 0;
         loop {
             at = table.scan(at, |_| ());
             calls += 1;
@@ -331,7 +335,8 @@ fn every_entry_is_dropped_once() {
 fn draining_everything_empties_the_table() {
     let count = amount(3_000);
     let mut table = filled(count);
-    let (mut cursor, mut gone) = (0, 0);
+    let mut cursor = 0;
+    let mut gone = 0;
     loop {
         cursor = table.drain_where(cursor, |_| true, |_| gone += 1);
         if cursor == 0 {
@@ -386,7 +391,8 @@ fn relocation_preserves_a_table() {
             table.iter().map(|entry| entry.key().as_ptr().addr()).collect()
         };
         let before = places(&table);
-        let (mut cursor, mut mover) = (0, Mover::of_all());
+        let mut cursor = 0;
+        let mut mover = Mover::of_all();
         // Occupy the freed memory, so that no relocated entry can reuse an old address.
         let mut kept = Vec::new();
         loop {
@@ -460,7 +466,8 @@ fn keys_are_the_same_unless_a_byte_or_their_length_differs() {
 #[test]
 fn a_clone_has_the_same_entries_and_outlives_the_original() {
     for (count, hash) in [(0, mix as fn(&[u8]) -> u64), (5, mix), (300, mix), (100, poor)] {
-        let (mut table, shared) = (Table::new(), Rc::new(()));
+        let mut table = Table::new();
+        let shared = Rc::new(());
         for key in (0..count).map(number_key) {
             let entry = Entry::new(&key, NewValue::Boxed(Rc::clone(&shared)), Some(Millis(7)));
             table.insert_unique(hash(&key), entry, &hash);

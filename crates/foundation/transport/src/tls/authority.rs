@@ -43,7 +43,8 @@ impl Authority {
     /// # Errors
     /// Returns an error if the system cannot provide random numbers.
     pub fn new(name: &str) -> Result<Authority, GenerateError> {
-        let (key, params) = (KeyPair::generate()?, ca_params(name)?);
+        let key = KeyPair::generate()?;
+        let params = ca_params(name)?;
         let certificate = params.self_signed(&key)?.pem();
         Ok(Authority { issuer: Issuer::new(params, key), certificate })
     }

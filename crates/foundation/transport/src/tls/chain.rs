@@ -143,14 +143,16 @@ impl TrustStore {
         // A certificate that cannot be parsed is not needed if the rest forms a chain.
         let presented = others.iter().filter_map(|der| X509::parse(der).ok());
         let presented: Vec<X509> = presented.filter(|one| self.find(one).is_none()).collect();
-        let (presented, signatures_left) = (presented.as_slice(), SIGNATURES_MAX);
+        let presented = presented.as_slice();
+        let signatures_left = SIGNATURES_MAX;
         let mut search = Search { store: self, presented, purpose, now_s, signatures_left };
         search.extend(self.find(leaf).unwrap_or(leaf), &[])
     }
 
     /// Returns the intermediate CAs above `leaf` that are in the store, lowest first.
     pub(super) fn intermediates(&self, leaf: &X509, now_s: u64) -> Vec<CertificateDer<'static>> {
-        let (mut chain, mut top) = (Vec::new(), leaf);
+        let mut chain = Vec::new();
+        let mut top = leaf;
         while chain.len() < DEPTH_MAX && !top.is_self_issued() {
             let issuers = self.certificates.iter().filter(|issuer| {
                 issuer.canonical_subject == top.canonical_issuer
@@ -211,7 +213,8 @@ impl<'a> Search<'a> {
     /// Checks a chain whose signatures are valid and whose last certificate is trusted.
     fn check(&self, path: &[&X509]) -> Result<(), ChainError> {
         for (depth, certificate) in path.iter().enumerate() {
-            let (below, above) = (path.iter().take(depth), path.iter().skip(depth + 1));
+            let below = path.iter().take(depth);
+            let above = path.iter().skip(depth + 1);
             let is_leaf = depth == 0;
             let check = || {
                 self.check_certificate(certificate, is_leaf)?;

@@ -97,7 +97,8 @@ fn versions(
     protocols: &str,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
-    let (mut versions, mut obsolete) = (Vec::new(), None);
+    let mut versions = Vec::new();
+    let mut obsolete = None;
     for name in protocols.split_whitespace() {
         match name.to_ascii_lowercase().as_str() {
             "tlsv1.2" => versions.push(&TLS12),
@@ -133,8 +134,10 @@ fn select_tls13(list: &str) -> Result<Vec<Cipher>, TlsError> {
 /// Returns the selected ciphers and the minimum size of RSA keys.
 fn select_tls12(list: &str) -> Result<(Vec<Cipher>, u32), TlsError> {
     let list = if list.is_empty() { DEFAULT_TLS12 } else { list };
-    let (mut chosen, mut unused) = (Vec::new(), TLS12_CIPHERS.to_vec());
-    let (mut rsa_bits_min, mut selects_known) = (RSA_BITS_MIN, false);
+    let mut chosen = Vec::new();
+    let mut unused = TLS12_CIPHERS.to_vec();
+    let mut rsa_bits_min = RSA_BITS_MIN;
+    let mut selects_known = false;
     for item in list.split([':', ',', ';', ' ']).filter(|item| !item.is_empty()) {
         // A command may follow a rule without a separator, as in `DEFAULT@SECLEVEL=1`.
         let mut parts = item.split('@');

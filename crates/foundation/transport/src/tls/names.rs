@@ -144,7 +144,8 @@ fn is_within(name: &GeneralName, subtree: &GeneralSubtree) -> Option<bool> {
             CanonicalName::new(name).0.starts_with(&CanonicalName::new(base).0)
         }
         (DnsName(name), DnsName(base)) => {
-            let (name, base) = (name.as_str(), base.as_str());
+            let name = name.as_str();
+            let base = base.as_str();
             base.is_empty()
                 || is_host_within(name, base)
                 || is_host_within(name, &format!(".{base}"))
@@ -160,7 +161,8 @@ fn is_within(name: &GeneralName, subtree: &GeneralSubtree) -> Option<bool> {
             is_host_within(Some(host).filter(|host| !host.is_empty())?, base.as_str())
         }
         (IpAddress(name), IpAddress(base)) => {
-            let (name, base) = (name.as_bytes(), base.as_bytes());
+            let name = name.as_bytes();
+            let base = base.as_bytes();
             let (network, mask) = base.split_at_checked(base.len() / 2)?;
             name.len() * 2 == base.len()
                 && name.iter().zip(network).zip(mask).all(|((a, b), mask)| a & mask == b & mask)

@@ -119,7 +119,8 @@ fn decrypt_pkcs8(der: &[u8], password: &[u8]) -> Result<Vec<u8>, KeyError> {
         derive_key_utf8::<Sha1>(&password, salt.as_bytes(), purpose, iterations, len)
             .map_err(unsupported)
     };
-    let (key, iv) = (derive(Pkcs12KeyType::EncryptionKey, key_len)?, derive(Pkcs12KeyType::Iv, 8)?);
+    let key = derive(Pkcs12KeyType::EncryptionKey, key_len)?;
+    let iv = derive(Pkcs12KeyType::Iv, 8)?;
     decrypt(&key, &iv, info.encrypted_data.as_bytes())
 }
 

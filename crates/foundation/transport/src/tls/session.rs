@@ -72,7 +72,8 @@ impl Session {
     ) -> Session {
         // `write` limits how much is encrypted at once, so `rustls` needs no limit.
         tls.set_buffer_limit(None);
-        let (pending, early) = (Vec::new(), Vec::new());
+        let pending = Vec::new();
+        let early = Vec::new();
         let state = State {
             tls,
             pending,

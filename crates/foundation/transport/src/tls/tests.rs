@@ -66,7 +66,8 @@ impl Fixture {
     }
 
     fn server(&self) -> ServerTlsOptions {
-        let (pair, authorities) = (self.pair("server"), self.authorities("ca"));
+        let pair = self.pair("server");
+        let authorities = self.authorities("ca");
         ServerTlsOptions { pair, authorities, ..ServerTlsOptions::default() }
     }
 
@@ -108,7 +109,8 @@ fn exchange(
 
 /// Like [`exchange`], for a server socket and a client socket.
 fn exchange_over(ends: &[Socket; 2], bytes: &[u8]) -> Result<(), [Option<String>; 2]> {
-    let (mut sent, mut got) = ([0; 2], [Vec::new(), Vec::new()]);
+    let mut sent = [0; 2];
+    let mut got = [Vec::new(), Vec::new()];
     let mut errors = [None, None];
     // Each iteration makes progress, unless the other end has failed.
     for _ in 0..bytes.len() + 1000 {
@@ -148,7 +150,8 @@ fn data_arrives_intact_through_small_buffers() {
 #[test]
 fn untrusted_peers_are_rejected() {
     let fixture = Fixture::new();
-    let (server, client) = (fixture.server(), fixture.client());
+    let server = fixture.server();
+    let client = fixture.client();
     let of_server = |name: &str| ServerTlsOptions { pair: fixture.pair(name), ..server.clone() };
     let of_client =
         |name: &str| ClientTlsOptions { pair: Some(fixture.pair(name)), ..client.clone() };

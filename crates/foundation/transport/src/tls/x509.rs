@@ -87,8 +87,10 @@ impl X509 {
             if AlgorithmIdentifierOwned::decode(reader)? != signature_algorithm {
                 return Err(Tag::Sequence.value_error());
             }
-            let (issuer, validity) = (Name::decode(reader)?, Validity::decode(reader)?);
-            let (subject, key) = (Name::decode(reader)?, reader.decode()?);
+            let issuer = Name::decode(reader)?;
+            let validity = Validity::decode(reader)?;
+            let subject = Name::decode(reader)?;
+            let key = reader.decode()?;
             let mut extensions = Extensions::default();
             while !reader.is_finished() {
                 // Fields 1 and 2 are the obsolete unique identifiers.

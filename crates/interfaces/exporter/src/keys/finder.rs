@@ -43,7 +43,8 @@ pub(crate) fn parse(list: &str) -> Result<Vec<KeyRef>, String> {
         if key.contains('=') {
             return Err(format!("invalid key list argument: {entry}"));
         }
-        let (db, key) = (db.trim().replace("db", ""), key.trim());
+        let db = db.trim().replace("db", "");
+        let key = key.trim();
         if db.is_empty() || key.is_empty() {
             continue;
         }
@@ -128,7 +129,9 @@ impl<'a> Finder<'a> {
         kind: Option<&str>,
     ) -> Result<Vec<Vec<u8>>, String> {
         self.select(key_ref)?;
-        let (batch, mut cursor, mut keys) = (batch.to_string(), "0".to_owned(), Vec::new());
+        let batch = batch.to_string();
+        let mut cursor = "0".to_owned();
+        let mut keys = Vec::new();
         loop {
             let mut arguments: Vec<&[u8]> =
                 vec![&b"SCAN"[..], cursor.as_bytes(), &b"MATCH"[..], key_ref.key.as_slice()];

@@ -105,7 +105,8 @@ fn largest(groups: Groups, groups_max: usize) -> Vec<(String, f64, f64)> {
 
 /// Splits a CSV line. A value that contains a comma is quoted, and a quote within quotes is doubled.
 fn split(line: &str) -> Vec<String> {
-    let (mut values, mut is_quoted) = (vec![String::new()], false);
+    let mut values = vec![String::new()];
+    let mut is_quoted = false;
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {
         let Some(value) = values.last_mut() else { break };

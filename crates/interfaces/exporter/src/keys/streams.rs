@@ -29,7 +29,8 @@ pub(super) fn collect(
 ) -> Result<(), String> {
     finder.select(key_ref)?;
     let reply = finder.query(&[b"XINFO", b"STREAM", &key_ref.key])?;
-    let (db, key) = (key_ref.label(), key_ref.text());
+    let db = key_ref.label();
+    let key = key_ref.text();
     let labels = [("db", &*db), ("stream", &*key)];
     let fields = texts(&reply);
     for (field, series, kind) in FIELDS {

@@ -34,10 +34,8 @@ pub fn commands(connection: &mut Connection) -> Result<Json, String> {
     let row = |(field, row): (&str, &str)| {
         let number =
             |name| column(row, name).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
-        let (name, errors) = (
-            field.trim_start_matches("cmdstat_"),
-            number("rejected_calls") + number("failed_calls"),
-        );
+        let name = field.trim_start_matches("cmdstat_");
+        let errors = number("rejected_calls") + number("failed_calls");
         json!({ "name": name, "calls": number("calls"), "usec": number("usec"), "errors": errors })
     };
     Ok(Info::read(&text).section("Commandstats").map(row).collect())

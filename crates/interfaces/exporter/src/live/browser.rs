@@ -223,7 +223,9 @@ pub fn keys(
     selection: KeySelection<'_>,
     is_visible: &KeyFilter<'_>,
 ) -> Result<Json, String> {
-    let (mut cursor, mut keys, mut count) = (cursor.to_owned(), Vec::new(), PAGE);
+    let mut cursor = cursor.to_owned();
+    let mut keys = Vec::new();
+    let mut count = PAGE;
     for _ in 0..SCANS_MAX {
         let (next, found) = scan(connection, &cursor, selection, count)?;
         if found.is_empty() {

@@ -43,7 +43,8 @@ impl ClusterView {
         let nodes: BTreeMap<_, _> = nodes.into_iter().map(|node| (node.id.clone(), node)).collect();
         let mut events = Vec::new();
         for node in nodes.values() {
-            let (address, before) = (&node.address, self.nodes.get(&node.id));
+            let address = &node.address;
+            let before = self.nodes.get(&node.id);
             match (before.is_some_and(|before| before.is_failing), node.is_failing) {
                 (false, true) => events.push(("down", format!("{address} is unreachable"))),
                 (true, false) => events.push(("up", format!("{address} is reachable again"))),

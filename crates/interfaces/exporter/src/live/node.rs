@@ -85,7 +85,8 @@ impl Node {
         for (name, field) in NUMBERS {
             properties.insert(name.to_owned(), json!(info.number(field)));
         }
-        let (host, port) = (info.get("master_host"), info.get("master_port"));
+        let host = info.get("master_host");
+        let port = info.get("master_port");
         let version = ["redoubt_version", "valkey_version", "redis_version"];
         let version = version.iter().find_map(|name| info.find(name)).unwrap_or_default();
         let keys = info.section("Keyspace");

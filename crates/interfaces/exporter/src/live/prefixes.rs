@@ -83,7 +83,9 @@ fn pattern(prefix: &[u8]) -> String {
 /// Returns an error if the node is unreachable or rejects a command.
 pub fn tree(connection: &mut Connection, is_visible: &KeyFilter<'_>) -> Result<Json, String> {
     let total = connection.query(&["DBSIZE"])?.as_integer();
-    let (mut cursor, mut sampled, mut root) = ("0".to_owned(), 0, Prefix::default());
+    let mut cursor = "0".to_owned();
+    let mut sampled = 0;
+    let mut root = Prefix::default();
     for _ in 0..SCANS_MAX {
         let (next, mut keys) = scan(connection, &cursor, KeySelection::ALL, PAGE)?;
         sampled += keys.len();

@@ -34,10 +34,8 @@ fn unreachable_node_is_shown() {
         .unwrap()
         .0
     };
-    let (state, restricted) = (
-        query(StateOptions::default()),
-        query(StateOptions { hides_arguments: true, ..StateOptions::default() }),
-    );
+    let state = query(StateOptions::default());
+    let restricted = query(StateOptions { hides_arguments: true, ..StateOptions::default() });
     assert_eq!(restricted["nodes"][0]["slow"][0]["text"], "KEYS");
     assert_eq!(state["nodes"][0]["role"], "slave");
     assert_eq!(state["nodes"][0]["slow"][0]["text"], "KEYS <script>");
@@ -56,7 +54,8 @@ fn every_node_of_a_large_cluster_is_shown_with_its_slots() {
     let line = |port: u16| format!("n{port} h:{port}@1 master - 0 0 1 connected {port}\n");
     let own = start("run_id:a\r\ncluster_enabled:1\r\n", &(1..=200).map(line).collect::<String>());
     let peer = start("run_id:b\r\ncluster_enabled:1\r\n", "");
-    let (mut own, options) = (connection(&own).unwrap(), StateOptions::default());
+    let mut own = connection(&own).unwrap();
+    let options = StateOptions::default();
     let (state, _) =
         state(&mut own, None, &|_, _| connection(&peer), &Timeline::default(), &options).unwrap();
     let nodes = state["nodes"].as_array().unwrap();
@@ -98,7 +97,8 @@ fn an_untrusted_node_cannot_confirm_an_address() {
     };
     let row =
         |number, port| format!("slave{number}:ip=127.0.0.1,port={port},state=online,offset=0\r\n");
-    let (trusted, named) = (start(String::new()), start(String::new()));
+    let trusted = start(String::new());
+    let named = start(String::new());
     let untrusted = start(row(0, named));
     let own = start(row(0, trusted) + &row(1, untrusted) + "redoubt_untrusted_replicas:1");
     let at = |port| HostPort::new("127.0.0.1", port);

@@ -78,7 +78,8 @@ impl Timeline {
         let mut view = ClusterView::default();
         loop {
             for (name, text) in view.update(nodes()) {
-                let (at, name) = (base::clock::unix(), name.to_owned());
+                let at = base::clock::unix();
+                let name = name.to_owned();
                 self.0.lock().push(Event { at, name, text, is_of_cluster: true });
             }
             thread::sleep(CLUSTER_PERIOD);
@@ -122,7 +123,8 @@ impl Timeline {
             }
             _ => {}
         }
-        let (name, text) = (name.to_owned(), text.to_owned());
+        let name = name.to_owned();
+        let text = text.to_owned();
         events.push(Event { at: now, name, text, is_of_cluster: false });
     }
 

@@ -13,9 +13,11 @@ pub(crate) fn server(answers: Vec<(String, String)>) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for stream in listener.incoming() {
-            let (mut stream, answers) = (stream.unwrap(), answers.clone());
+            let mut stream = stream.unwrap();
+            let answers = answers.clone();
             thread::spawn(move || {
-                let (mut input, mut decoder) = (Vec::new(), resp::Decoder::new());
+                let mut input = Vec::new();
+                let mut decoder = resp::Decoder::new();
                 let mut bytes = [0; 4096];
                 while let Ok(count @ 1..) = stream.read(&mut bytes) {
                     input.extend_from_slice(&bytes[..count]);
@@ -132,11 +134,13 @@ fn target_passwords_come_from_a_reloadable_file() {
 fn the_password_option_is_sent_only_to_configured_targets() {
     // These servers are down for a client that sends the password, and up for any other.
     let detector = || listed(&[("AUTH secret", "-ERR password received\r\n"), INFO]).to_string();
-    let (node, other) = (detector(), detector());
+    let node = detector();
+    let other = detector();
     let nodes = format!("a {node}@17 master - 0 0 1 x\n");
     let nodes = format!("${}\r\n{nodes}\r\n", nodes.len());
     let seed = listed(&[("AUTH", "+OK\r\n"), ("CLUSTER NODES", &nodes)]);
-    let (at_node, at_seed) = (format!("--redis.addr={node}"), format!("--redis.addr={seed}"));
+    let at_node = format!("--redis.addr={node}");
+    let at_seed = format!("--redis.addr={seed}");
     let only_node = format!("--redis.password-targets=unused:1, {node}");
     for (options, target, is_sent) in [
         (vec![&*at_node], &node, true),

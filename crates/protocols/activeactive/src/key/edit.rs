@@ -54,7 +54,8 @@ pub(super) struct Replay<'a> {
 
 impl Replay<'_> {
     pub(super) fn run(&self, locked: &mut dyn Locked, cause: &mut Cause, outcome: &mut Outcome) {
-        let (mut is_needed, is_linked) = (false, self.edit.commands.is_empty());
+        let mut is_needed = false;
+        let is_linked = self.edit.commands.is_empty();
         self.with_editor(locked, self.id, outcome, |editor| is_needed = self.prepare(editor));
         if !is_linked {
             let has_succeeded = is_needed && locked.run(self.id, &self.edit.commands);
@@ -93,7 +94,8 @@ impl Replay<'_> {
 
     /// Returns whether the commands must run.
     fn prepare(&self, editor: &mut Editor<'_>) -> bool {
-        let (mut element, stamp) = (editor.load(self.name), self.origin.stamp);
+        let mut element = editor.load(self.name);
+        let stamp = self.origin.stamp;
         let is_applied = element.edits.covers(stamp) || element.resets.covers(stamp);
         let kind = self.name.tag().kind().filter(|_| self.name.tag().is_editable());
         if is_applied || !kind.is_some_and(|kind| editor.admit(self.name, kind)) {
@@ -118,7 +120,8 @@ impl Replay<'_> {
 
     /// Records the edit, and returns whether the value is disputed.
     fn conclude(&self, editor: &mut Editor<'_>, has_succeeded: bool) -> bool {
-        let (mut element, stamp) = (editor.load(self.name), self.origin.stamp);
+        let mut element = editor.load(self.name);
+        let stamp = self.origin.stamp;
         let concurrent = element.contributions().filter(|other| !self.origin.covers(*other)).max();
         if editor.key.kind().is_none() {
             let is_disputed = concurrent.is_some() || element.dispute.is_some() || !has_succeeded;
@@ -183,7 +186,8 @@ pub(super) fn reset_edited<'a>(
     element: &mut Element,
     (dot, value): (Dot, Option<&'a [u8]>),
 ) -> Visible<'a> {
-    let (tag, stamp) = (name.tag(), dot.stamp);
+    let tag = name.tag();
+    let stamp = dot.stamp;
     let text = (tag == Tag::String).then(|| editor.get(name)).flatten();
     let (quality, visible) = match value {
         Some(value) => {
@@ -248,7 +252,8 @@ pub(super) fn consider(
     name: &Name,
     (rank, proposed, value): (Rank, u64, Option<&[u8]>),
 ) {
-    let (mut element, time) = (editor.load(name), origin.stamp.time);
+    let mut element = editor.load(name);
+    let time = origin.stamp.time;
     let own = name.tag().is_editable().then(|| editor.get(name)).flatten();
     let Some(own) = own.filter(|_| !element.is_counter()) else {
         if editor.key.kind().is_none() {
@@ -270,7 +275,8 @@ pub(super) fn consider(
         return editor.put(name, element, Visible::Unchanged);
     }
     let undisputed = Dispute { rank: (Quality::Ordered, 0), disclosure: Disclosure::Nothing, time };
-    let (mut dispute, mut visible) = (element.dispute.unwrap_or(undisputed), Visible::Unchanged);
+    let mut dispute = element.dispute.unwrap_or(undisputed);
+    let mut visible = Visible::Unchanged;
     dispute.time = dispute.time.max(time);
     if dispute.rank.1 == 0 {
         dispute.rank.1 = editor.receiver.writer;

@@ -443,7 +443,8 @@ fn join_markers(
     own: Option<&[u8]>,
     theirs: Option<&[u8]>,
 ) -> Option<(Name, Element, Visible<'static>)> {
-    let (before, theirs) = (Element::load(own), Element::load(theirs));
+    let before = Element::load(own);
+    let theirs = Element::load(theirs);
     let mut joined = before.clone();
     joined.resets.join(&theirs.resets);
     joined.edits.join(&theirs.edits);

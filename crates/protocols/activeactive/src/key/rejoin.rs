@@ -95,7 +95,8 @@ impl Rejoin<'_> {
             && dot.stamp.time <= self.own.complete
             && theirs.is_some_and(|theirs| Some(theirs) != dot.value.as_deref());
         is_displaced.then(|| {
-            let (stamp, mut element) = (self.restamp(dot.stamp), Element::default());
+            let stamp = self.restamp(dot.stamp);
+            let mut element = Element::default();
             element.add_dot(Dot { stamp, ..Dot::default() });
             (
                 Tag::Item.with(&[name.suffix(), &position::between(None, None, stamp)].concat()),

@@ -158,8 +158,8 @@ impl Site {
             .into_iter()
             .find(|kind| relations.present().any(|one| one == kind))
             .ok_or(Rejection::Stale)?;
-        let (slots, is_full_sync) =
-            (relations.map(|one| *one == Some(relation)), relation != Relation::Current);
+        let slots = relations.map(|one| *one == Some(relation));
+        let is_full_sync = relation != Relation::Current;
         if is_full_sync {
             self.start_rejoin(store, &slots, offer.session)?;
         }
@@ -459,8 +459,8 @@ impl Site {
     ) -> Result<bool, Rejection> {
         while let Some(rest) = entries.get(session.applied_bytes..).filter(|rest| !rest.is_empty())
         {
-            let (entry, sync) =
-                (Entry::first(rest).ok_or(Malformed)?, session.sync.as_mut().ok_or(Malformed)?);
+            let entry = Entry::first(rest).ok_or(Malformed)?;
+            let sync = session.sync.as_mut().ok_or(Malformed)?;
             if self.receive_entry(store, sync, &entry, now)? {
                 session.sync.take().into_iter().for_each(|sync| self.schedule(sync));
                 return Ok(false);
@@ -499,7 +499,8 @@ impl Site {
         }
         if let Some(report) = frame.report.as_ref().filter(|report| report.members == self.members)
         {
-            let (sent, wall_us) = (report.sent, report.wall_us);
+            let sent = report.sent;
+            let wall_us = report.wall_us;
             progress.update(&report.marks.within(&session.slots), |own, marks| {
                 own.reports[peer] = Some(PeerReport { sent, wall_us, marks: *marks });
                 // A write that a full sync has discarded never arrives, but its region waits for the marks to pass it.

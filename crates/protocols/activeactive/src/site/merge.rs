@@ -33,9 +33,11 @@ impl Site {
         now: Now,
     ) -> Result<usize, Rejection> {
         self.journal.prefetch(entries(input).take(self.batch_entries).map(|one| one.header.slot));
-        let (mut new, mut len) = (Vec::with_capacity(self.batch_entries), 0);
+        let mut new = Vec::with_capacity(self.batch_entries);
+        let mut len = 0;
         while new.len() < self.batch_entries && len < input.len() {
-            let (transaction, before) = (first_transaction(&input[len..]), new.len());
+            let transaction = first_transaction(&input[len..]);
+            let before = new.len();
             match self.collect(store, slots, transaction, &mut new) {
                 Ok(()) => len += transaction.len(),
                 Err(Rejection::Unavailable(_)) if len > 0 => {
@@ -109,7 +111,8 @@ impl Site {
         if operations().map(|(entry, _)| entry.bytes.len()).sum::<usize>() == batch.len() {
             return self.journal.relay(batch);
         }
-        let (mut left, mut selected) = (operations().peekable(), Vec::new());
+        let mut left = operations().peekable();
+        let mut selected = Vec::new();
         select(batch, &mut selected, |entry| {
             left.next_if(|(next, _)| std::ptr::eq(next.bytes, entry.bytes)).is_some()
         });
@@ -122,7 +125,8 @@ impl Site {
         store: &mut S,
         operation: &Operation<'_>,
     ) -> Result<bool, Rejection> {
-        let (slot, origin) = (operation.id.slot, &operation.origin);
+        let slot = operation.id.slot;
+        let origin = &operation.origin;
         let own = self.journal.coverage(slot);
         if own.covers(origin.stamp) {
             return Ok(false);

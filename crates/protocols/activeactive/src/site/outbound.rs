@@ -304,8 +304,8 @@ impl Site {
             outbound.arrears.saturating_sub((end.bytes - outbound.acknowledged.0.bytes) / 2);
         outbound.acknowledged = (end, now.monotonic_us);
         if time > 0 && is_current {
-            let (peer, slots) =
-                (outbound.peer, outbound.plan().slots.map(|is_set| is_set.then_some(())));
+            let peer = outbound.peer;
+            let slots = outbound.plan().slots.map(|is_set| is_set.then_some(()));
             self.progress.update(&slots, |own, ()| own.acknowledged[peer] = time);
         }
         if outbound.is_finished() && outbound.in_flight.is_empty() {
@@ -316,7 +316,8 @@ impl Site {
     /// Returns whether writers should wait, because a working link lags by more than the backlog holds in memory. After an
     /// interruption, they get half of the link's throughput until it has caught up.
     pub fn is_congested(&mut self, now: Now) -> bool {
-        let (end, mut is_congested) = (self.journal.extent().1, false);
+        let end = self.journal.extent().1;
+        let mut is_congested = false;
         for outbound in self.outbound.values_mut().filter(|one| !one.is_full_sync()) {
             let (position, at_us) = outbound.acknowledged;
             let lag = end.bytes - position.bytes;

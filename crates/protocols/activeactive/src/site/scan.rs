@@ -79,7 +79,8 @@ impl Scan {
     }
 
     fn has_sent_key_of(&self, entry: &Entry<'_>) -> bool {
-        let (Header { kind, slot, .. }, mut body) = (entry.header, entry.body);
+        let Header { kind, slot, .. } = entry.header;
+        let mut body = entry.body;
         let is_unsent =
             |id: KeyId<'_>| self.unsent.binary_search_by(|other| other.borrow().cmp(&id)).is_ok();
         kind == EntryKind::Operation

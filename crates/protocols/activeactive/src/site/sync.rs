@@ -92,7 +92,8 @@ impl Site {
         entry: &Entry<'_>,
         now: Now,
     ) -> Result<bool, Rejection> {
-        let (kind, slot) = (entry.header.kind, entry.header.slot);
+        let kind = entry.header.kind;
+        let slot = entry.header.slot;
         match kind {
             EntryKind::Listing if slot < PARTITION_COUNT => {
                 self.receive_listing(store, sync, entry, now)?;
@@ -136,8 +137,10 @@ impl Site {
         entry: &Entry<'_>,
         now: Now,
     ) -> Result<(), Rejection> {
-        let ((versions, listed), partition) = (Listing::decode(entry.body)?, entry.header.slot);
-        let (own, mut absent) = (slots_of(partition, &sync.slots), Vec::new());
+        let (versions, listed) = Listing::decode(entry.body)?;
+        let partition = entry.header.slot;
+        let own = slots_of(partition, &sync.slots);
+        let mut absent = Vec::new();
         let access = if sync.stage.is_some() { Access::Read } else { Access::Write };
         let receive = |keys: &mut dyn Locked| {
             let local = if own.is_empty() { Vec::new() } else { keys.keys(partition) };
@@ -160,7 +163,8 @@ impl Site {
         entry: &Entry<'_>,
         now: Now,
     ) -> Result<(), Malformed> {
-        let (state, slot) = (State::decode(entry)?, entry.header.slot);
+        let state = State::decode(entry)?;
+        let slot = entry.header.slot;
         let (_, _, Coverage { stable, seen }) = self.sync_coverage(sync, slot);
         let rejoin = sync.is_rejoin().then(|| self.rejoin(sync, slot));
         let join = Join { seen, state: &state, receiver: self.receiver(stable, now), rejoin };
@@ -280,7 +284,8 @@ impl Site {
             }
             update.replaced = sync.slots.clone();
         }
-        let (is_changed, mut progress) = (!update.has_only_marks(), self.progress.clone());
+        let is_changed = !update.has_only_marks();
+        let mut progress = self.progress.clone();
         progress.update(&sync.marks, |own, theirs| {
             if sync.is_rejoin() {
                 *own = Progress::new(own.marks.rejoined(theirs));

@@ -24,7 +24,8 @@ impl Cluster {
     /// `CLUSTERLINK KILL TO|FROM|ALL id`: closes the connection to a node, from it, or both.
     pub(super) fn kill_links(&mut self, request: &Request<'_>) -> Done {
         let node = self.named(request.arg(2))?;
-        let (outbound, inbound) = (node.outbound, node.inbound);
+        let outbound = node.outbound;
+        let inbound = node.inbound;
         let links = match request.arg(1).to_ascii_lowercase().as_slice() {
             _ if !request.is(0, "kill") => return Err("syntax error".to_owned()),
             b"to" => [outbound, None],

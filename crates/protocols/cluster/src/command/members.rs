@@ -23,7 +23,8 @@ fn port(arg: &[u8], what: &str) -> Result<u16, ErrorText> {
 
 impl Cluster {
     pub(super) fn meet(&mut self, request: &Request<'_>) -> Done {
-        let (host, arg) = (request.arg(0), request.arg(1));
+        let host = request.arg(0);
+        let arg = request.arg(1);
         let base = port(arg, "base")?;
         let bus_port = match request.args.get(2) {
             Some(arg) => port(arg, "bus")?,
@@ -31,7 +32,8 @@ impl Cluster {
         };
         let ip = std::str::from_utf8(host).ok().and_then(|host| host.parse::<IpAddr>().ok());
         let Some(ip) = ip.filter(|_| base != 0 && bus_port != 0) else {
-            let (host, port) = (printable(host), printable(arg));
+            let host = printable(host);
+            let port = printable(arg);
             return Err(format!("Invalid node address specified: {host}:{port}"));
         };
         let address = Address { ip: ip.to_string(), port: base, other_port: 0, bus_port };
@@ -62,7 +64,8 @@ impl Cluster {
 
     pub(super) fn replicate(&mut self, request: &Request<'_>) -> Done {
         let node = self.named(request.arg(0))?;
-        let (id, is_primary) = (node.id, node.is_primary());
+        let id = node.id;
+        let is_primary = node.is_primary();
         if id == self.myself.id {
             return Err("Can't replicate myself".to_owned());
         }

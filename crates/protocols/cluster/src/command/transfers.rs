@@ -21,7 +21,8 @@ impl Cluster {
     /// `MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ...]`
     pub(super) fn migrate_slots(&mut self, request: &Request<'_>) -> Done {
         self.may_transfer()?;
-        let (mut at, mut begun) = (0, Vec::new());
+        let mut at = 0;
+        let mut begun = Vec::new();
         while at < request.args.len() {
             if !request.is(at, "slotsrange") {
                 return Err("syntax error".to_owned());

@@ -40,7 +40,8 @@ fn a_change_that_is_not_broadcast_reaches_all_nodes_within_the_node_timeout() {
 #[test]
 fn a_lost_replica_is_marked_as_failed_although_few_nodes_ping_it() {
     let mut net = idle_cluster();
-    let (lost, id) = (NODES - 1, net.id(NODES - 1));
+    let lost = NODES - 1;
+    let id = net.id(NODES - 1);
     net.cut.extend((0..lost).map(|other| (other, lost)));
     net.wait(6_500, |net| (0..lost).all(|host| net.machine(host).peers[&id].has_failed()));
     net.wait(500, |net| !net.machine(lost).is_up());
@@ -49,7 +50,8 @@ fn a_lost_replica_is_marked_as_failed_although_few_nodes_ping_it() {
 #[test]
 fn a_heartbeat_is_not_completed_from_the_wrong_baseline() {
     let mut net = idle_cluster();
-    let (replica, id) = (NODES / 2 - 1, net.id(0));
+    let replica = NODES / 2 - 1;
+    let id = net.id(0);
     net.configure(|settings| settings.announced.host_name = "renamed".to_owned());
     // This network drops what is sent during a partition, here the full heartbeat with the new name.
     net.cut.insert((0, replica));

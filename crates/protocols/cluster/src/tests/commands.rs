@@ -8,7 +8,9 @@ use resp::Value;
 #[test]
 fn errors_match_redis() {
     let mut net = Net::cluster(3, 1);
-    let (me, other, replica) = (net.id(0), net.id(1), net.id(3));
+    let me = net.id(0);
+    let other = net.id(1);
+    let replica = net.id(3);
     let unknown = "f".repeat(40);
     for (line, expected) in [
         ("meet 127.0.0.1 x", "Invalid TCP base port specified: x".to_owned()),
@@ -112,7 +114,8 @@ fn epochs_are_bumped_only_if_another_is_higher() {
 #[test]
 fn nodes_are_lines_that_older_clients_read() {
     let mut net = Net::cluster(3, 1);
-    let (me, replica) = (net.id(0), net.id(3));
+    let me = net.id(0);
+    let replica = net.id(3);
     let text = net.answer(0, "nodes");
     assert!(text.ends_with('\n') && text.lines().count() == 4);
     let own = text.lines().find(|line| line.contains("myself")).unwrap();
@@ -271,7 +274,8 @@ fn a_node_that_starts_with_keys_of_a_slot_it_has_left_deletes_them() {
     net.start(0);
     net.machine(0).handle_loaded(&[7, 8, 100, 12_000].into_iter().collect());
     assert_eq!(net.machine(0).take_lost(|_| false).to_string(), "7");
-    let (text, other) = (net.answer(0, "nodes"), net.id(2));
+    let text = net.answer(0, "nodes");
+    let other = net.id(2);
     let own = text.lines().find(|line| line.contains("myself")).unwrap();
     let open = format!(" 0-6 9-5460 [8-<-{to}] [12000-<-{other}]");
     assert!(own.ends_with(&open), "{own}");

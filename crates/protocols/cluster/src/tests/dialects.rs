@@ -124,7 +124,8 @@ fn a_client_endpoint_survives_a_reconnect_and_can_be_withdrawn() {
 fn random_extensions_and_damaged_pings_break_no_invariant() {
     const SAMPLES: usize = 1_000;
     let id = "b".repeat(40);
-    let (forgotten, moved) = (format!("{id}~~~~~~~~"), format!("\0\x07\0\x01{id}"));
+    let forgotten = format!("{id}~~~~~~~~");
+    let moved = format!("\0\x07\0\x01{id}");
     let data = ["", "10.0.0.1\0", "::1\0", "a b,c=d\n", "host\0", &id, &forgotten, &moved];
     let mut random = Random::from_seed(36);
     let mut below = |bound: usize| usize::try_from(random.below(bound as u64)).unwrap();

@@ -125,7 +125,8 @@ fn a_non_voter_follows_an_election_in_a_shard_without_slots() {
 fn a_concession_is_confirmed_by_its_commit() {
     let mut net = contest_with_asynchronous(0, 9);
     assert!(net.answer(2, "delslotsrange 7 8").contains("contests (now: 7)"));
-    let (change, now) = (net.command(2, "delslots 7").confirmation.unwrap(), net.now);
+    let change = net.command(2, "delslots 7").confirmation.unwrap();
+    let now = net.now;
     assert_eq!(net.machine(2).is_confirmed(now, &change), None);
     set_ledger(&mut net, 2, &SlotSet::default());
     assert_eq!(net.machine(2).is_confirmed(now, &change), None);

@@ -17,7 +17,8 @@ fn cluster(primaries: usize, replicas: usize) -> Net {
 }
 
 pub(super) fn serves(net: &mut Net, host: usize) -> bool {
-    let (now, machine) = (net.now, net.machine(host));
+    let now = net.now;
+    let machine = net.machine(host);
     machine.is_primary() && machine.is_up() && machine.has_lease(now)
 }
 

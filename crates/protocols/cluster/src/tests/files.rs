@@ -64,7 +64,8 @@ fn slots_with_stale_keys_are_persisted() {
 
 #[test]
 fn grants_are_persisted_while_the_node_owns_their_slots() {
-    let (name, target) = ("1".repeat(40), "2".repeat(40));
+    let name = "1".repeat(40);
+    let target = "2".repeat(40);
     let grant = format!(" granted {name}:{target}:2:0-9,70");
     let text = format!(
         "{ME} :0@0 myself,master - 0 0 1 connected 0-5460\n\

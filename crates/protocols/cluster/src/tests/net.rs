@@ -332,7 +332,8 @@ impl Net {
         let source = source.filter(|_| !self.hosts[host].is_link_broken);
         // A replica needs some time to reconnect to a primary with a lower offset and sync from it.
         let copied = |at: &usize| {
-            let (there, here) = (&self.hosts[*at], &self.hosts[host]);
+            let there = &self.hosts[*at];
+            let here = &self.hosts[host];
             let has_moved = !there.settings.announced.ip.is_empty();
             there.offset >= here.offset || has_moved || now.since(there.started) > COPY
         };
@@ -442,7 +443,8 @@ impl Net {
                 if self.loading.contains(&to) {
                     return self.plan(Event::Opened(from));
                 }
-                let (peer_ip, own_ip) = (self.hosts[from.host].local_ip, self.hosts[to].local_ip);
+                let peer_ip = self.hosts[from.host].local_ip;
+                let own_ip = self.hosts[to].local_ip;
                 let is_rejected = self.rejected.contains(&(from.host, to));
                 let Some(machine) = self.hosts[to].machine.as_mut().filter(|_| !is_rejected) else {
                     self.plan(Event::Refused(from));

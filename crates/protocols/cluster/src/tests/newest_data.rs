@@ -75,7 +75,8 @@ fn a_replica_that_has_missed_an_import_is_elected_only_with_all_reported_writes(
         let mut net = cluster(3);
         net.hosts[3].is_link_broken = true;
         write(&mut net, offset);
-        let (target, source) = (net.id(0), net.id(2));
+        let target = net.id(0);
+        let source = net.id(2);
         net.ok(0, &format!("setslot 16000 importing {source}"));
         net.ok(0, &format!("setslot 16000 node {target}"));
         net.run(1_000);

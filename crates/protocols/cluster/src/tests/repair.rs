@@ -11,7 +11,8 @@ fn interrupted(keys_at_source: usize) -> Net {
 }
 
 fn interrupt(net: &mut Net, keys_at_source: usize) {
-    let (source, target) = (net.id(0), net.id(1));
+    let source = net.id(0);
+    let target = net.id(1);
     net.ok(1, &format!("setslot 7 importing {source}"));
     net.ok(0, &format!("setslot 7 migrating {target}"));
     net.hosts[0].keys.insert(7, keys_at_source);
@@ -143,7 +144,9 @@ fn a_replaced_primary_rejoins_its_shard_although_slots_have_moved() {
 fn a_replaced_primary_rejoins_its_shard_if_another_one_takes_its_last_slot() {
     for replicas_may_move in [false, true] {
         let mut net = Net::cluster(3, 3);
-        let (now, successor, other) = (net.now, net.id(3), net.id(1));
+        let now = net.now;
+        let successor = net.id(3);
+        let other = net.id(1);
         let moved: crate::SlotSet = [7].into_iter().collect();
         let others = net.machine(1).own_slots().or(&moved);
         net.kill(0);

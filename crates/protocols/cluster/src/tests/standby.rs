@@ -86,7 +86,8 @@ fn a_replaced_target_retains_a_slot_that_it_imported_key_by_key() {
     // A migration in a region predates the replication. Elsewhere, the source may have lost its marker.
     for is_regional in [false, true] {
         let mut net = if is_regional { passive_cluster() } else { Net::cluster(3, 3) };
-        let (target, source) = (net.id(0), net.id(1));
+        let target = net.id(0);
+        let source = net.id(1);
         if is_regional {
             net.ok(1, &format!("setslot 6000 migrating {target}"));
         }

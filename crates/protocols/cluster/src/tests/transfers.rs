@@ -93,7 +93,8 @@ fn source_without_a_reply_learns_the_outcome_from_the_bus() {
     // A retry gets the same reply.
     assert_eq!(net.answer(1, &take), "OK");
     // A refusal that arrives afterwards does not cause a new epoch.
-    let (now, epoch) = (net.now, net.machine(0).myself.epoch);
+    let now = net.now;
+    let epoch = net.machine(0).myself.epoch;
     net.machine(0).handle_migration_failed(now, task.name, "refused");
     assert_eq!(net.machine(0).myself.epoch, epoch);
 }
@@ -159,7 +160,8 @@ fn successor_claims_slots_granted_to_its_primary() {
         net.wait(10_000, |net| net.machine(4).myself.is_primary());
         // The outcome is unknown until the successor has checked its keys.
         assert!(net.answer(4, &take).starts_with("ERR "));
-        let (now, none) = (net.now, SlotSet::default());
+        let now = net.now;
+        let none = SlotSet::default();
         let (found, staged) =
             if is_published { (&task.slots, &none) } else { (&none, &task.slots) };
         net.machine(4).handle_promoted(now, found, staged);
@@ -359,7 +361,8 @@ fn refusal_does_not_restore_a_replaced_source() {
 #[test]
 fn a_stale_claim_does_not_count_under_the_later_epoch() {
     let mut net = Net::cluster(3, 0);
-    let (task, old) = (net.begin(), net.machine(0).header());
+    let task = net.begin();
+    let old = net.machine(0).header();
     let take = net.grant(&task);
     net.command_of(1, LINK, &take);
     net.run(500);
@@ -389,7 +392,8 @@ fn partitioned_target_does_not_reclaim_slots() {
 #[test]
 fn source_that_exported_all_slots_can_replace_its_target_immediately() {
     let mut net = Net::cluster(3, 0);
-    let (source, target) = (net.id(0), net.id(1));
+    let source = net.id(0);
+    let target = net.id(1);
     net.ok(0, &format!("migrateslots slotsrange 0 5460 node {target}"));
     let name = net.machine(0).next_task().expect("a migration task").name;
     net.command_of(1, LINK, &format!("receiveslots {name} {source} 0 5460"));
@@ -423,7 +427,8 @@ fn target_requests_slots() {
     let mut net = Net::cluster(3, 0);
     let name = net.answer(1, "migration import 0 9");
     let task = net.machine(1).next_task().expect("a task that requests the slots");
-    let (source, target) = (net.id(0), net.id(1));
+    let source = net.id(0);
+    let target = net.id(1);
     assert_eq!((task.name.to_string(), task.source, task.target), (name, source, target));
     net.ok(0, &format!("sendslots {} {target} 0 9", task.name));
     assert_eq!(net.machine(0).next_task(), Some(task.clone()));
@@ -485,7 +490,8 @@ fn startup_reconciles_staged_keys() {
 #[test]
 fn errors_match_valkey() {
     let mut net = Net::cluster(3, 1);
-    let (me, other) = (net.id(0), net.id(1));
+    let me = net.id(0);
+    let other = net.id(1);
     let unknown = NodeId::parse(&[b'a'; 40]).unwrap();
     for (line, expected) in [
         ("migrateslots invalid 0 1".to_owned(), "syntax error"),
@@ -536,7 +542,8 @@ fn errors_match_valkey() {
 #[test]
 fn a_target_with_a_redis_replica_refuses_an_atomic_migration() {
     let mut net = Net::cluster(3, 3);
-    let (source, replica) = (net.id(0), net.id(4));
+    let source = net.id(0);
+    let replica = net.id(4);
     net.machine(1).peers.get_mut(&replica).unwrap().knows_moves = false;
     let reply = net.answer(1, &format!("receiveslots {} {source} 0 9", "c".repeat(40)));
     assert_eq!(reply, format!("ERR Replica {replica} of the target node is not a Redoubt node"));

@@ -185,7 +185,9 @@ fn encode_move(&(slot, one): &(u16, Move)) -> Vec<u8> {
 
 fn read_moves(mut data: Input<'_>) -> Vec<(u16, Move)> {
     let mut next = || {
-        let (slot, leaves, other) = (data.u16()?, data.u16()?, data.id()?);
+        let slot = data.u16()?;
+        let leaves = data.u16()?;
+        let other = data.id()?;
         let one = if leaves == 0 { Move::From(other) } else { Move::To(other) };
         (slot < SLOTS).then_some((slot, one))
     };
@@ -206,7 +208,9 @@ fn encode_range(range: &VersionRange) -> Vec<u8> {
 /// Returns `None` unless the ranges ascend, which limits the work for them.
 fn read_versions(mut data: Input<'_>) -> Option<SlotVersions> {
     let next = || {
-        let (first, last, _zeros) = (data.u16()?, data.u16()?, data.u32()?);
+        let first = data.u16()?;
+        let last = data.u16()?;
+        let _zeros = data.u32()?;
         Some(VersionRange { first, last, version: data.u64()? })
     };
     let ranges: Vec<_> = std::iter::from_fn(next).take(SLOTS.into()).collect();

@@ -71,8 +71,10 @@ fn light(input: &mut Input<'_>, kind: u16) -> Option<Message> {
     input.take(LIGHT_HEADER_BYTES - 2)?;
     let entries = input.u16()?;
     let Some(kind) = heartbeat(kind) else { return publication(input, kind).map(Message::Light) };
-    let (baseline, offset) = (input.u32()?, input.u64()?);
-    let (digest, replied) = (NonZeroU64::new(input.u64()?), Millis(input.u64()?));
+    let baseline = input.u32()?;
+    let offset = input.u64()?;
+    let digest = NonZeroU64::new(input.u64()?);
+    let replied = Millis(input.u64()?);
     let nodes = input.u32()?;
     let summary = digest.map(|digest| Summary { digest, nodes, replied });
     Some(Message::Brief(Brief { kind, baseline, offset, summary, gossip: gossip(input, entries)? }))
@@ -87,14 +89,17 @@ fn full(input: &mut Input<'_>, kind: u16) -> Option<Message> {
     let port = input.u16()?;
     input.u16()?;
     let entries = input.u16()?;
-    let (current_epoch, epoch, offset) = (input.u64()?, input.u64()?, input.u64()?);
+    let current_epoch = input.u64()?;
+    let epoch = input.u64()?;
+    let offset = input.u64()?;
     let sender = input.id()?;
     let slots = input.slots()?;
     let primary = NodeId::parse(input.take(ID_LEN)?);
     let ip = input.address()?;
     let extensions = input.u16()?;
     input.take(30)?;
-    let (other_port, bus_port) = (input.u16()?, input.u16()?);
+    let other_port = input.u16()?;
+    let bus_port = input.u16()?;
     let flags = Flags(input.u16()?);
     let [state, first, second, third] = input.array()?;
     let header = Header {
@@ -139,9 +144,11 @@ fn gossip(input: &mut Input<'_>, entries: u16) -> Option<Vec<Gossip>> {
 
 fn gossip_entry(mut entry: Input<'_>) -> Option<Gossip> {
     let id = entry.id()?;
-    let (ping_s, pong_s) = (entry.u32()?, entry.u32()?);
+    let ping_s = entry.u32()?;
+    let pong_s = entry.u32()?;
     let ip = entry.address()?;
-    let (port, bus_port) = (entry.u16()?, entry.u16()?);
+    let port = entry.u16()?;
+    let bus_port = entry.u16()?;
     let flags = Flags(entry.u16()?);
     let address = Address { ip, port, other_port: entry.u16()?, bus_port };
     Some(Gossip { id, ping_s, pong_s, address, flags })

@@ -93,7 +93,8 @@ fn headers() -> impl Strategy<Value = Header> {
     )
         .prop_map(|(sender, primary, [current_epoch, epoch, offset], slots, address, rest)| {
             let (flags, finds_down, marks) = rest;
-            let (flags, marks) = (Flags(flags), MessageFlags(u32::from(marks)));
+            let flags = Flags(flags);
+            let marks = MessageFlags(u32::from(marks));
             Header {
                 sender,
                 primary,

@@ -36,7 +36,8 @@ fn log(text: &str) -> Action {
 
 /// Checks the replicas and returns the resulting actions, which must be empty unless the check was due.
 fn check_replicas(failover: &mut Failover, now: u64, replicas: &[Candidate<'_>]) -> Vec<Action> {
-    let (now, is_due) = (Millis(now), failover.is_due(Millis(now), END, replicas));
+    let now = Millis(now);
+    let is_due = failover.is_due(now, END, replicas);
     failover.handle_replicas(now, END, replicas);
     let done = done(failover);
     assert!(is_due || done.is_empty(), "actions although no check was due: {done:?}");
@@ -166,7 +167,8 @@ fn primary_role_is_restored_only_if_the_target_cannot_be_primary() {
 #[test]
 fn replica_is_promoted_once_it_has_all_writes() {
     let mut random = Random::from_seed(1);
-    let (local, before) = (RunId::generate(&mut random), RunId::generate(&mut random));
+    let local = RunId::generate(&mut random);
+    let before = RunId::generate(&mut random);
     let mut history = History::new(before);
     history.shift(Offset(10), local);
     let own = FailoverTarget { is_replica: true, history, end: END };

@@ -124,7 +124,8 @@ impl Primary {
         let Some(link) = self.links.get(&id).filter(|link| link.info.is_for_snapshot) else {
             return;
         };
-        let (ip, port) = (&link.info.ip, link.info.port);
+        let ip = &link.info.ip;
+        let port = link.info.port;
         let main = self.links.values().find(|other| {
             let info = &other.info;
             info.dual_channel
@@ -132,8 +133,9 @@ impl Primary {
                 && (&info.ip, info.port) == (ip, port)
         });
         let Some(main) = main else { return };
-        let (version, peer, announced) =
-            (main.info.version, main.info.peer, main.info.announced_ip.clone());
+        let version = main.info.version;
+        let peer = main.info.peer;
+        let announced = main.info.announced_ip.clone();
         if let Some(link) = self.links.get_mut(&id) {
             (link.info.version, link.info.peer, link.info.announced_ip) =
                 (version, peer, announced);

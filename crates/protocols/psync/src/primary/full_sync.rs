@@ -67,7 +67,8 @@ impl Primary {
         else {
             return;
         };
-        let (offset, replicas) = (*offset, self.replicas_of(id));
+        let offset = *offset;
+        let replicas = self.replicas_of(id);
         for replica in &replicas {
             if let Some(link) = self.links.get_mut(replica) {
                 link.state = State::Sending { scan: id, offset, progress: now, has_acked: false };
@@ -136,7 +137,8 @@ impl Primary {
             return None;
         }
         let (oldest, kind) = self.longest_waiting()?;
-        let (mut count, mut marks) = (0, true);
+        let mut count = 0;
+        let mut marks = true;
         for link in self.links.values().filter(|link| link.waits_for(kind)) {
             count += 1;
             marks &= link.info.eof;
@@ -167,7 +169,8 @@ impl Primary {
         let Some((_, kind)) = self.longest_waiting() else { return };
         let id = SnapshotScanId(self.next_scan);
         self.next_scan += 1;
-        let (mut replicas, mut marks) = (Vec::new(), self.settings.diskless);
+        let mut replicas = Vec::new();
+        let mut marks = self.settings.diskless;
         for (&replica, link) in &mut self.links {
             if let State::WaitSnapshot { next_newline, .. } = link.state
                 && link.waits_for(kind)

@@ -72,7 +72,10 @@ pub struct SyncCounts {
 impl fmt::Display for ReplicaRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state.as_str();
-        let (ip, port, offset, lag) = (&self.ip, self.port, self.offset, self.lag.0 / 1000);
+        let ip = &self.ip;
+        let port = self.port;
+        let offset = self.offset;
+        let lag = self.lag.0 / 1000;
         write!(f, "ip={ip},port={port},state={state},offset={offset},lag={lag}")
     }
 }
@@ -99,7 +102,9 @@ impl Primary {
                     (ReplicaState::Online, acked, now.since(acked_at))
                 }
             };
-            let (info, durable, channel) = (&link.info, link.durable, link.channel());
+            let info = &link.info;
+            let durable = link.durable;
+            let channel = link.channel();
             let ip = info.announced_ip.as_ref().unwrap_or(&info.ip).clone();
             Some(ReplicaRow {
                 id,

@@ -27,7 +27,8 @@ fn join(primary: &mut Primary, now: u64, number: u64, from: u64) {
 }
 
 fn wait(primary: &mut Primary, now: u64, number: u64) {
-    let (now, number) = (Millis(now), ReplicaId(number));
+    let now = Millis(now);
+    let number = ReplicaId(number);
     primary.handle_replconf(now, number, "10.0.0.1", &[b"capa", b"eof"], END);
     primary.handle_psync(now, number, "10.0.0.1", &[b"?", b"-1"], None);
 }
@@ -365,7 +366,8 @@ fn sync_replica_gets_no_fullresync_line_and_no_timeout() {
 fn rdb_only_client_is_closed_after_its_snapshot() {
     let settings = PrimarySettings { diskless_delay: Millis(0), ..PrimarySettings::default() };
     let mut primary = Primary::new(settings, History::new(id(b'a')));
-    let (now, number) = (Millis(0), ReplicaId(1));
+    let now = Millis(0);
+    let number = ReplicaId(1);
     primary.handle_replconf(now, number, "10.0.0.1", &[b"rdb-only", b"1"], END);
     wait(&mut primary, 0, 1);
     let (scan, _) = scan_of(&drain(&mut primary));

@@ -69,7 +69,8 @@ impl Replica {
             return;
         }
         self.last_io = now;
-        let (settings, mut out) = (&self.settings, Vec::new());
+        let settings = &self.settings;
+        let mut out = Vec::new();
         let has_sent_auth = authenticate(settings, &mut out);
         handshake.expect = if has_sent_auth { Expect::Auth } else { Expect::Replconf };
         let port = settings.listening_port.to_string();
@@ -212,7 +213,8 @@ impl Replica {
         match (main_channel.main, main_channel.from) {
             (MainChannelState::IdSent, Some((replid, from))) if line.first() == Some(&b'+') => {
                 main_channel.main = MainChannelState::Requested;
-                let (mut out, next) = (Vec::new(), (from + 1).to_string());
+                let mut out = Vec::new();
+                let next = (from + 1).to_string();
                 command(&[b"PSYNC", replid.as_str().as_bytes(), next.as_bytes()], &mut out);
                 self.actions.push_back(Action::Send(out));
                 self.notice(format!(

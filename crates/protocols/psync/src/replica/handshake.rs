@@ -146,7 +146,8 @@ impl Replica {
     }
 
     fn send_introduction(&mut self) {
-        let (settings, mut out) = (&self.settings, Vec::new());
+        let settings = &self.settings;
+        let mut out = Vec::new();
         let mut expected = VecDeque::new();
         if authenticate(settings, &mut out) {
             expected.push_back(Expect::Auth);

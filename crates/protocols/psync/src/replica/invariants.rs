@@ -8,7 +8,8 @@ use super::{Replica, State};
 impl Replica {
     /// Asserts the invariants that hold between two inputs. O(1).
     pub(super) fn assert_invariants(&self) {
-        let (applied, received) = (self.resume.map(|resume| resume.applied), self.received);
+        let applied = self.resume.map(|resume| resume.applied);
+        let received = self.received;
         base::invariant!(applied <= Some(received), "applied {applied:?}, but received {received}");
         if let State::Online { last_ack, .. } = &self.state {
             let acked = last_ack.offset;
@@ -41,7 +42,8 @@ mod tests {
 
     #[test]
     fn a_voter_can_leave_its_group_while_its_link_is_up() {
-        let (voter, applied) = (Some(RunId::zero()), Offset(10));
+        let voter = Some(RunId::zero());
+        let applied = Offset(10);
         let mut replica = Replica::new(ReplicaSettings { voter, ..ReplicaSettings::default() });
         replica.follow(
             Millis(0),

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn returns_bytes_in_order() {
-        let (mut pending, mut expected) = (PendingStream::default(), Vec::new());
+        let mut pending = PendingStream::default();
+        let mut expected = Vec::new();
         for round in 0..2000_usize {
             let piece = vec![u8::try_from(round % 251).unwrap(); round % 300];
             pending.push(&piece);

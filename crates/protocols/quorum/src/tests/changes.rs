@@ -142,7 +142,8 @@ fn a_change_waits_for_the_previous_marker() {
 #[test]
 fn a_removed_voter_leaves() {
     let mut group = group(3, 3);
-    let (own, other) = (group.ids(0).1, group.ids(2).1);
+    let own = group.ids(0).1;
+    let other = group.ids(2).1;
     assert_eq!(group.change(0, Change::Remove(own)), refusal(&ChangeError::RemovesPrimary));
     assert_eq!(group.change(0, Change::Remove(RunId::zero())), refusal(&ChangeError::UnknownVoter));
     assert_eq!(group.change(0, Change::Remove(other)), Ok(()));
@@ -158,7 +159,8 @@ fn a_removal_needs_a_majority_without_the_removed_voter() {
         }
         group.host(1).is_isolated = true;
         group.run(FAILOVER);
-        let (unreachable, healthy) = (group.ids(1).1, group.ids(2).1);
+        let unreachable = group.ids(1).1;
+        let healthy = group.ids(2).1;
         assert_eq!(group.change(0, Change::Remove(healthy)), refusal(&ChangeError::NotInSync));
         assert_eq!(group.change(0, Change::Remove(unreachable)), Ok(()));
     }

@@ -8,7 +8,8 @@ use crate::{
 use base::{Millis, Offset};
 
 fn watermark(group: &mut Group, index: usize) -> Watermark {
-    let (id, host) = (group.ids(index).1, group.host(index));
+    let id = group.ids(index).1;
+    let host = group.host(index);
     let VoteFile::Voter(vote) = host.file else { panic!("server {index} is not a voter") };
     let log = SyncedLog { id, position: host.position(), commit: Offset(1) };
     Watermark { ballot: Some(Ballot::of(&vote)), log: Some(log) }
@@ -84,7 +85,8 @@ fn a_damaged_majority_is_recovered_from_the_longest_log() {
 #[test]
 fn an_older_vote_file_allows_no_second_vote() {
     let mut group = group(3, 3);
-    let (old, position) = (group.host(2).file.clone(), group.host(2).position());
+    let old = group.host(2).file.clone();
+    let position = group.host(2).position();
     for (candidate, expected) in [(0, ResponseBody::Voted), (1, ResponseBody::Nothing)] {
         group.host(2).now = group.host(2).now + LEASE;
         let request =

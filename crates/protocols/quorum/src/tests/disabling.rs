@@ -31,7 +31,8 @@ fn writable(group: &Group) -> Vec<usize> {
 
 /// Isolates and optionally restarts the servers whose bits are set, and checks the group after they have returned.
 fn check_interruption(mut group: Group, victims: usize, restarts: bool, case: &str) {
-    let (servers, mut outdated) = (0..group.0.len(), Vec::new());
+    let servers = 0..group.0.len();
+    let mut outdated = Vec::new();
     for index in servers.clone().filter(|index| victims >> index & 1 == 1) {
         group.host(index).is_isolated = true;
         if restarts {
@@ -64,7 +65,8 @@ fn check_interruption(mut group: Group, victims: usize, restarts: bool, case: &s
 #[test]
 fn any_interruption_leaves_one_primary_with_all_writes() {
     for voters in [3, 5] {
-        let (mut group, mut last) = (disabling(voters), None);
+        let mut group = disabling(voters);
+        let mut last = None;
         for elapsed_ms in (0..400).step_by(5) {
             let stage = |server: &Server| (server.host.log.len(), server.host.file.to_string());
             let stages: Vec<_> = group.0.iter().map(|server| stage(server)).collect();

@@ -30,7 +30,8 @@ fn a_write_is_committed_by_a_majority() {
 #[test]
 fn earlier_terms_are_committed_only_with_the_marker() {
     let mut group = group(3, 3);
-    let (marker, own) = (group.host(0).marker().unwrap().clone(), group.ids(0).1);
+    let marker = group.host(0).marker().unwrap().clone();
+    let own = group.ids(0).1;
     let commit = |durable, acked| {
         marker.commit_offset((own, Offset(10)), Offset(durable), &[(group.ids(1).1, Offset(acked))])
     };
@@ -125,7 +126,8 @@ fn no_vote_is_granted_during_a_lease_even_after_a_restart() {
 #[test]
 fn a_closed_connection_starts_an_election_after_the_lease() {
     let mut group = group(3, 3);
-    let (old, start) = (group.ids(0).1, group.host(0).now);
+    let old = group.ids(0).1;
+    let start = group.host(0).now;
     group.host(0).is_isolated = true;
     for index in [1, 2] {
         let Server { machine, host } = group.server(index);

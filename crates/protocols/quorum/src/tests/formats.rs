@@ -99,7 +99,8 @@ fn responses_survive_a_round_trip() {
 
 #[test]
 fn markers_have_the_documented_format() {
-    let (a, b) = (id(b'a'), id(b'b'));
+    let a = id(b'a');
+    let b = id(b'b');
     let voters = vec![Voter { id: b, address: HostPort::new("::1", 7000) }];
     let marker = Marker { at: Offset(30), ..Marker::new(a, 2, voters) };
     assert_eq!(marker.to_string(), format!("redoubt-quorum {a} 2 30 false 1 {b} [::1]:7000"));
@@ -116,7 +117,8 @@ fn markers_have_the_documented_format() {
 
 #[test]
 fn vote_files_have_the_documented_format() {
-    let (a, b) = (id(b'a'), id(b'b'));
+    let a = id(b'a');
+    let b = id(b'b');
     let vote =
         Vote { group: a, id: b, term: 7, voted_for: Some(b), lease: Millis(500), lost: None };
     let text = format!("state voter\ngroup {a}\nid {b}\nterm 7\nvoted-for {b}\nlease 500\n");

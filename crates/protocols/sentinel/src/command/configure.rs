@@ -54,7 +54,8 @@ impl Sentinel {
 
     pub(super) fn remove(&mut self, name: &[u8]) -> Result<Reply, ErrorReply> {
         let (name, group) = self.group_named(name)?;
-        let (name, primary) = (name.clone(), group.primary);
+        let name = name.clone();
+        let primary = group.primary;
         self.event(Level::Warning, "-monitor", primary);
         self.remove_group(&name);
         self.persist();
@@ -91,7 +92,8 @@ impl Sentinel {
 
     pub(super) fn set(&mut self, args: &[Vec<u8>]) -> Result<Reply, ErrorReply> {
         let (name, group) = self.group_named(&args[0])?;
-        let (name, primary) = (name.clone(), group.primary);
+        let name = name.clone();
+        let primary = group.primary;
         let mut settings = group.settings.clone();
         let mut changes: Vec<String> = Vec::new();
         let mut rest = &args[1..];

@@ -70,7 +70,8 @@ impl Sentinel {
         };
         let group = self.groups.iter().find(|(_, group)| is_match(group));
         let Some((name, group)) = group else { return Ok(down_reply(false, None, 0)) };
-        let (name, primary) = (name.clone(), group.primary);
+        let name = name.clone();
+        let primary = group.primary;
         self.query_replicas(&name);
         let down = self.at(primary).down_since.is_some();
         let (leader, leader_epoch) = match RunId::parse(&args[3]) {
@@ -147,7 +148,8 @@ impl Sentinel {
                 ));
             };
             let Some(time) = parse_time(value) else {
-                let (value, option) = (printable(value), printable(&pair[0]));
+                let value = printable(value);
+                let option = printable(&pair[0]);
                 return Err(format!(
                     "ERR Invalid argument '{value}' for SENTINEL DEBUG '{option}'"
                 ));

@@ -24,7 +24,8 @@ fn merge_settings<const N: usize>(
     defaults: [Setting<'_>; N],
 ) {
     for (at, (mut state, defaults)) in state.into_iter().zip(defaults).enumerate() {
-        let (user_value, then) = (now[at].text(), then.map(|then| then[at].text()));
+        let user_value = now[at].text();
+        let then = then.map(|then| then[at].text());
         if user_value_wins(&state.text(), &user_value, then.as_ref(), &defaults.text()) {
             // A setting can always parse its own text.
             let _ = state.read(&user_value);
@@ -63,7 +64,8 @@ impl Config {
 
 impl Settings {
     fn take_changes(&mut self, now: &Settings, then: Option<&Settings>) {
-        let (mut now, mut then) = (now.clone(), then.cloned());
+        let mut now = now.clone();
+        let mut then = then.cloned();
         let then = then.as_mut().map(Settings::table);
         merge_settings(self.table(), &now.table(), then.as_ref(), Settings::new().table());
     }
@@ -91,7 +93,8 @@ impl GroupSettings {
         {
             self.renamed_commands.clone_from(&now.renamed_commands);
         }
-        let (mut now, mut then) = (now.clone(), then.cloned());
+        let mut now = now.clone();
+        let mut then = then.cloned();
         let then = then.as_mut().map(GroupSettings::table);
         let mut defaults = GroupSettings::new(0, &Periods::default());
         merge_settings(self.table(), &now.table(), then.as_ref(), defaults.table());

@@ -37,7 +37,8 @@ impl Config {
         if let Some(id) = &self.my_id {
             state.always(&["myid", id.as_str()]);
         }
-        let (mut settings, mut defaults) = (self.settings.clone(), Settings::new());
+        let mut settings = self.settings.clone();
+        let mut defaults = Settings::new();
         for (setting, defaults) in settings.table().iter().zip(defaults.table()) {
             if setting.scope != Scope::Commands {
                 state.setting(&[setting.name], &setting.text(), &defaults.text());
@@ -54,7 +55,8 @@ impl Config {
 fn group_into(state: &mut State, group: &GroupConfig) {
     let name = group.name.as_str();
     let mut settings = group.settings.clone();
-    let (port, quorum) = (group.primary.port.to_string(), settings.quorum.to_string());
+    let port = group.primary.port.to_string();
+    let quorum = settings.quorum.to_string();
     state.always(&["monitor", name, &group.primary.host, &port, &quorum]);
     let mut defaults = GroupSettings::new(settings.quorum, &Periods::default());
     for (setting, defaults) in settings.table().iter().zip(defaults.table()) {

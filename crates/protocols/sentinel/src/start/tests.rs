@@ -70,7 +70,9 @@ fn verdict(configured: Option<u16>, text: &str) -> Verdict {
 
 #[test]
 fn server_uses_its_own_group_among_several() {
-    let (first, second, gone) = (7001, 7002, 7003);
+    let first = 7001;
+    let second = 7002;
+    let gone = 7003;
     let follow = |port| Verdict::Follow(peer(port));
     let known = |name, port| format!("sentinel known-replica {name} 127.0.0.1 {port}");
     for (followed, line, expected) in [
@@ -179,7 +181,9 @@ fn newest_configuration_of_any_sentinel_wins() {
 #[test]
 fn redis_sentinel_still_reports_a_replaced_primary() {
     let nothing = |_| Some("role:slave\r\nslave_repl_offset:0\r\n".to_owned());
-    let (before, old, new) = (Some(named(OWN, 1)), Some(replaced(OWN, 2)), Some(named(7002, 2)));
+    let before = Some(named(OWN, 1));
+    let old = Some(replaced(OWN, 2));
+    let new = Some(named(7002, 2));
     for (views, expected) in [
         ([before.clone(), new.clone(), old.clone()], Some(Verdict::Follow(peer(7002)))),
         ([new, before.clone(), old.clone()], Some(Verdict::Follow(peer(7002)))),
@@ -243,7 +247,8 @@ fn primary_marked_as_down_waits_for_the_failover() {
     let holds = |priority| {
         move |_| Some(format!("role:slave\r\nslave_repl_offset:0\r\nslave_priority:{priority}\r\n"))
     };
-    let (known, missed) = (|| Some(named(OWN, 1)), || Some(missed(OWN, 1)));
+    let known = || Some(named(OWN, 1));
+    let missed = || Some(missed(OWN, 1));
     for (views, priority, waits) in [
         ([known(), known(), known()], 100, false),
         ([known(), known(), missed()], 100, true),
@@ -291,7 +296,8 @@ fn replica_promoted_during_a_round_is_still_queried() {
 #[test]
 fn primary_yields_only_to_peers_that_are_ahead() {
     let mut random = Random::from_seed(1);
-    let (local, remote) = (RunId::generate(&mut random), RunId::generate(&mut random));
+    let local = RunId::generate(&mut random);
+    let remote = RunId::generate(&mut random);
     let group = RunId::generate(&mut random);
     let head = |offset: Option<u64>, keys| DatasetHeader {
         history: offset.map(|offset| (local, Offset(offset))),

@@ -34,7 +34,8 @@ fn leader_abandons_its_replica_when_a_later_epoch_restores_the_old_primary() {
     let leader = (0..3).find(|&index| net.primary_seen_by(index) != 1).unwrap();
     assert!(net.nodes[leader].machine.failover_in_progress("g"));
     let other = (leader + 1) % 3;
-    let (port, id) = (usize::from(SENTINEL_PORT) + other, net.nodes[other].machine.my_id());
+    let port = usize::from(SENTINEL_PORT) + other;
+    let id = net.nodes[other].machine.my_id();
     let hello = format!("127.0.0.1,{port},{id},9,g,127.0.0.1,1,9");
     net.order(leader, &format!("PUBLISH __sentinel__:hello {hello}"));
     let (primary, epoch) = net.nodes[leader].machine.primary_of("g").unwrap();

@@ -188,7 +188,8 @@ fn promoted_replica_is_retained_when_the_primary_hostname_resolves_to_it() {
                 sentinel known-replica g 10.0.0.5 6379\nsentinel known-replica g 10.0.0.6 6379";
     let config = Config::parse(&lines(text)).unwrap();
     let options = Options { config, ..Options::default() };
-    let (mut links, mut now) = (BTreeMap::new(), Millis(1));
+    let mut links = BTreeMap::new();
+    let mut now = Millis(1);
     let mut machine = Sentinel::new(options, Random::from_seed(1), now);
     let ahead = "role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:9";
     let behind = "role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:8";

@@ -239,8 +239,8 @@ impl Net {
         self.servers.get_mut(&failover_target).unwrap().follows = None;
         let server = self.servers.get_mut(&1).unwrap();
         server.follows = Some(failover_target);
-        let (run_id, failover_target) =
-            (server.run_id, HostPort::new("127.0.0.1", failover_target));
+        let run_id = server.run_id;
+        let failover_target = HostPort::new("127.0.0.1", failover_target);
         self.nodes[index].machine.handle_switchover(run_id, failover_target, self.now);
         self.perform(index);
     }
@@ -412,7 +412,8 @@ impl Net {
         }
         self.sequence += 1;
         self.callers.insert(self.sequence, (caller, link));
-        let (client, machine) = (ClientId(self.sequence), &mut self.nodes[index].machine);
+        let client = ClientId(self.sequence);
+        let machine = &mut self.nodes[index].machine;
         match command.last_chunk() {
             Some(args) if !is_trusted && command[1] == b"is-master-down-by-addr" => {
                 machine.handle_unverified_vote(client, args);

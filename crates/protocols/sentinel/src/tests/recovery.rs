@@ -267,7 +267,8 @@ fn unreplicated_writes_of_a_restarted_primary_count_only_after_a_delay() {
         (100, 0, 2, 1),
     ] {
         let mut net = converged(41, 3, 2);
-        let (old, now) = (net.servers[&1].replid, net.now);
+        let old = net.servers[&1].replid;
+        let now = net.now;
         for (port, offset, priority) in [(2, 200, 1), (3, 300, 100)] {
             let replica = net.servers.get_mut(&port).unwrap();
             (replica.offset, replica.priority) = (offset, priority);
@@ -329,7 +330,8 @@ fn primary_with_an_older_file_is_replaced_although_it_has_more_keys() {
     let id = |digit| RunId::parse(&[digit; 40]).unwrap();
     for restarted_sentinels in [0, 3] {
         let mut net = converged(44, 3, 2);
-        let (old, now) = (net.servers[&1].replid, net.now);
+        let old = net.servers[&1].replid;
+        let now = net.now;
         for server in net.servers.values_mut() {
             (server.identity, server.offset, server.keys) = (Some((id(b'a'), 1)), 300, 5);
             server.synced_at = now + Millis(60_000);

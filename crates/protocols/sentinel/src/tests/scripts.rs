@@ -57,8 +57,10 @@ fn reconfig_script_gets_the_last_announced_primary_as_source() {
         let first = net.primary_seen_by(leader);
         // Another leader has promoted the other replica, or the same one again.
         let second = if overtaken { 5 - first } else { first };
-        let (at, epoch) = ((leader + 1) % 3, net.nodes[leader].machine.current_epoch() + 1);
-        let (id, port) = (net.nodes[at].machine.my_id(), usize::from(SENTINEL_PORT) + at);
+        let at = (leader + 1) % 3;
+        let epoch = net.nodes[leader].machine.current_epoch() + 1;
+        let id = net.nodes[at].machine.my_id();
+        let port = usize::from(SENTINEL_PORT) + at;
         let hello = format!("127.0.0.1,{port},{id},{epoch},g,127.0.0.1,{second},{epoch}");
         let hello = ["PUBLISH", HELLO_CHANNEL, &hello].map(|word| word.as_bytes().to_vec());
         let now = net.now;
@@ -94,7 +96,9 @@ impl ScriptHarness {
         let options = Options { config, port: 26379, ..Options::default() };
         let now = Millis(1_000);
         let machine = Sentinel::new(options, Random::from_seed(1), now);
-        let (runs, kills, events) = (Vec::new(), Vec::new(), Vec::new());
+        let runs = Vec::new();
+        let kills = Vec::new();
+        let events = Vec::new();
         ScriptHarness { machine, now, runs, kills, events }
     }
 

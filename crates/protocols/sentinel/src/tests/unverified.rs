@@ -44,7 +44,8 @@ fn a_sentinel_sends_the_group_password_only_on_request() {
 #[test]
 fn forged_vote_requests_change_nothing() {
     let mut net = protected(1, "secret", "");
-    let (known, unknown) = (net.nodes[1].machine.my_id().to_string(), "a".repeat(40));
+    let known = net.nodes[1].machine.my_id().to_string();
+    let unknown = "a".repeat(40);
     let before = net.nodes[0].disk.clone();
     for (epoch, candidate) in [(1, &known), (1 << 31, &known), (1, &unknown)] {
         forge_vote(&mut net, 0, epoch, candidate);

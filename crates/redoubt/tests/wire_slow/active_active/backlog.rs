@@ -10,7 +10,8 @@ const JOBS: usize = 300;
 
 /// Stores the data of each job before its ID, and counts the jobs in two keys at once.
 fn produce(server: &Server) {
-    let (mut client, data) = (server.connect(), "x".repeat(1_000));
+    let mut client = server.connect();
+    let data = "x".repeat(1_000);
     for job in 0..JOBS {
         client.call(&["set", &format!("job:{job}"), &data]);
         for command in
@@ -26,7 +27,8 @@ fn observe(server: &Server) {
     let script = "local len = redis.call('llen', 'queue') \
         local has_data = len == 0 or redis.call('exists', 'job:' .. (len - 1)) == 1 \
         return has_data and tonumber(redis.call('get', 'jobs') or 0) == len and len or -1";
-    let (mut client, all) = (server.connect(), JOBS.to_string());
+    let mut client = server.connect();
+    let all = JOBS.to_string();
     let has_all = || {
         let len = shown(&client.call(&["eval_ro", script, "0"]));
         assert_ne!(len, "-1", "a write is visible before an earlier one");

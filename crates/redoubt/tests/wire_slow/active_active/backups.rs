@@ -15,7 +15,8 @@ fn a_restored_rdb_file_has_no_region_state() {
         run(&servers[0], line);
     }
     synchronize_fully(&servers);
-    let (store, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", servers[0].port));
+    let store = tempfile::tempdir().unwrap();
+    let address = format!("127.0.0.1:{}", servers[0].port);
     let process =
         Process(command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap());
     let mut client = servers[0].connect();

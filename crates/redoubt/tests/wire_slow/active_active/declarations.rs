@@ -89,7 +89,8 @@ fn fill(server: &mut TestNode, lines: &str) -> [State; 3] {
 
 /// Returns the keys and the elements that the operations in the backlog name, and empties the backlog.
 fn take_operations(server: &TestNode) -> BTreeSet<(Vec<u8>, Name)> {
-    let (journal, mut named) = (server.node().journal(), BTreeSet::new());
+    let journal = server.node().journal();
+    let mut named = BTreeSet::new();
     let update = journal.export(&SLOTS).unwrap();
     for entry in entries(&update.entries) {
         let operation = Operation::decode(&entry).unwrap();
@@ -146,7 +147,8 @@ fn a_rejected_write_records_nothing_and_an_accepted_one_records_its_changes() {
         .all()
         .iter()
         .filter(|one| one.flags.has(Flag::Write) && !one.flags.has(Flag::SendsKeys));
-    let (mut rejected, mut recorded) = (0, 0);
+    let mut rejected = 0;
+    let mut recorded = 0;
     for command in writes {
         let spec = &command.command.spec;
         let (lines, words) = sample(spec);
@@ -156,12 +158,14 @@ fn a_rejected_write_records_nothing_and_an_accepted_one_records_its_changes() {
             let mut words: Vec<String> = command.full_name.split('|').map(str::to_owned).collect();
             generator.all(spec.args, &mut words);
             generator.mutate(&mut words);
-            let (request, written_before) = (words.join(" "), written());
+            let request = words.join(" ");
+            let written_before = written();
             // As in a transaction, commands do not block.
             server.session.executing = command.flags.has(Flag::Blocking);
             let (reply, _) = server.run(&words.iter().map(String::as_bytes).collect::<Vec<_>>());
             server.session.executing = false;
-            let (after, logged) = (KEYS.map(|key| state(&server, key)), server.logged());
+            let after = KEYS.map(|key| state(&server, key));
+            let logged = server.logged();
             assert_eq!(server.panics(), 0, "{request} panics");
             if reply.starts_with(b"-") {
                 assert!(

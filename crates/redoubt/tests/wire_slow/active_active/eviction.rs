@@ -19,8 +19,10 @@ fn reads_in_another_region_raise_the_frequency_and_its_writes_retain_it() {
     let [writer, reader] = &servers;
     run(writer, "mset hot 1 cold 1");
     synchronize(&servers);
-    let (cold, changes) = (frequency(writer, "cold"), writer.info("rdb_changes_since_last_save"));
-    let (hits, mut watcher) = (writer.info("keyspace_hits"), writer.connect());
+    let cold = frequency(writer, "cold");
+    let changes = writer.info("rdb_changes_since_last_save");
+    let hits = writer.info("keyspace_hits");
+    let mut watcher = writer.connect();
     watcher.call(&["watch", "hot"]);
     // OBJECT FREQ counts as a hit.
     let mut queries = 0;

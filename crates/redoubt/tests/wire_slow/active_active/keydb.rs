@@ -124,7 +124,8 @@ fn a_one_sided_pair_replicates_until_one_side_detaches() {
 fn without_discovery_only_listed_servers_are_peers() {
     let ports: [u16; 2] = free_ports();
     let own = format!("--active-replica-discovery no --replicaof localhost {}", ports[0]);
-    let (closed, other) = (start(ports[0], &[], &own), start(ports[1], &ports[..1], ""));
+    let closed = start(ports[0], &[], &own);
+    let other = start(ports[1], &ports[..1], "");
     wait_for(&other, "info region", "it needs replicaof with this address");
     expect(&closed, "set key 1", "OK");
     closed.wait_for_info("region_peers", 0);

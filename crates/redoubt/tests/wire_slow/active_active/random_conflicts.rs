@@ -34,7 +34,8 @@ fn state(server: &Server, keys: &[String]) -> Vec<String> {
 
 #[test]
 fn regions_converge_after_any_concurrent_writes() {
-    let (servers, mut random) = (regions(3), Random::from_seed(1));
+    let servers = regions(3);
+    let mut random = Random::from_seed(1);
     let mut clients: Vec<_> = servers.iter().map(Server::connect).collect();
     let keys: Vec<_> = (0..FAMILIES.len() * KEYS_PER_FAMILY).map(|at| format!("{at}:")).collect();
     let mut histories = vec![String::new(); keys.len()];
@@ -45,7 +46,8 @@ fn regions_converge_after_any_concurrent_writes() {
             let commands: Vec<_> = FAMILIES[at % FAMILIES.len()].split("; ").collect();
             for _ in 0..random.below(WRITES_MAX + 1) {
                 let mut below = |bound: usize| usize::try_from(random.below(bound as u64)).unwrap();
-                let (region, command) = (below(writers), commands[below(commands.len())]);
+                let region = below(writers);
+                let command = commands[below(commands.len())];
                 let line = command.replace('K', key);
                 clients[region].call(&line.split(' ').collect::<Vec<_>>());
                 history.extend([&region.to_string(), ": ", command, "; "]);

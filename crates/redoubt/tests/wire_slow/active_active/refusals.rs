@@ -40,7 +40,8 @@ fn a_misconfigured_peer_is_refused_with_the_cause() {
 
 #[test]
 fn a_second_primary_with_the_name_of_a_region_is_refused() {
-    let (servers, copy) = (regions(2), start("a", &[]));
+    let servers = regions(2);
+    let copy = start("a", &[]);
     run(&servers[0], "mset shared original own 1");
     run(&copy, "mset shared copy stray 1");
     let list = |server: &Server, name: &str, other: &Server| {
@@ -60,7 +61,8 @@ fn a_second_primary_with_the_name_of_a_region_is_refused() {
 
 #[test]
 fn two_listed_primaries_with_one_name_are_reported_and_retain_their_writes() {
-    let (twins, other) = ([start("a", &[]), start("a", &[])], start("b", &[]));
+    let twins = [start("a", &[]), start("a", &[])];
+    let other = start("b", &[]);
     other
         .connect()
         .set("region-peers", &format!("a=127.0.0.1:{},127.0.0.1:{}", twins[0].port, twins[1].port));
@@ -79,7 +81,8 @@ fn two_listed_primaries_with_one_name_are_reported_and_retain_their_writes() {
 
 #[test]
 fn two_deployments_do_not_overwrite_each_other() {
-    let (mut first, mut second) = (regions(2), regions(2));
+    let mut first = regions(2);
+    let mut second = regions(2);
     for (servers, key) in [(&first, "first"), (&second, "second")] {
         run(&servers[0], &format!("set {key} 1"));
         synchronize_fully(servers);

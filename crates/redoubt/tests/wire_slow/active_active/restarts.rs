@@ -155,7 +155,8 @@ fn regions_that_restart_together_serve_the_newest_data() {
 fn a_promoted_stale_replica_catches_up_first() {
     let (first, dir) = lose_writes("set key a", "append key b");
     let unusable = Server::start(&["--requirepass", "secret"]);
-    let (port, listed) = (unusable.port.to_string(), peer("a", &first));
+    let port = unusable.port.to_string();
+    let listed = peer("a", &first);
     let options = [TIMEOUT, "9999", "--region-peers", &listed, "--replicaof", "127.0.0.1", &port];
     let servers = [first, start_in(dir, "b", &options)];
     expect(&servers[1], "get key", "a");
@@ -213,7 +214,8 @@ fn a_backup_waits_until_the_region_has_caught_up() {
             wait_for(replica, "info replication", "master_link_status:up");
             wait_for(&second, "info replication", "state=online");
         }
-        let (store, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let store = tempfile::tempdir().unwrap();
+        let log = tempfile::NamedTempFile::new().unwrap();
         let output = || log.as_file().try_clone().unwrap();
         let mut command =
             backup::command(&["run", &format!("127.0.0.1:{port}"), "--once"], store.path());

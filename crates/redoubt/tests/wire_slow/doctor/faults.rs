@@ -100,14 +100,16 @@ fn a_sentinel_that_may_not_promote_is_reported() {
 /// Forwards connections to `port`. Incrementing the counter drops all later replies on the existing connections.
 fn lossy_proxy(port: u16) -> (String, Arc<AtomicU32>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (own_port, outages) = (listener.local_addr().unwrap().port(), Arc::new(AtomicU32::new(0)));
+    let own_port = listener.local_addr().unwrap().port();
+    let outages = Arc::new(AtomicU32::new(0));
     let shared = Arc::clone(&outages);
     thread::spawn(move || {
         for mut client in listener.incoming().flatten() {
             let Ok(mut server) = TcpStream::connect(("127.0.0.1", port)) else { return };
             let (mut from, mut to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
             thread::spawn(move || io::copy(&mut from, &mut to));
-            let (outages, before) = (Arc::clone(&shared), shared.load(Ordering::SeqCst));
+            let outages = Arc::clone(&shared);
+            let before = shared.load(Ordering::SeqCst);
             thread::spawn(move || {
                 let mut buffer = [0; 4096];
                 while let Ok(count @ 1..) = server.read(&mut buffer) {

@@ -159,7 +159,8 @@ fn a_passive_region() {
 #[test]
 fn active_regions() {
     let start_region = |name| start(&["--region-name", name, "--repl-diskless-sync-delay", "0"]);
-    let (one, other) = (start_region("a"), start_region("b"));
+    let one = start_region("a");
+    let other = start_region("b");
     let replica = replica_of(&other, &["--region-name", "b"]);
     run(&one, &format!("config set region-peers b={}", address(&other)));
     run(&other, &format!("config set region-peers a={}", address(&one)));

@@ -28,8 +28,9 @@ fn pipelines_run_once_and_in_order_through_switchovers_and_migrations() {
     std::thread::scope(|scope| {
         for (writer, port) in ports.iter().enumerate() {
             scope.spawn(move || {
-                let (mut client, key, mut count) =
-                    (connect(*port), format!("{{hello}}{writer}"), 0);
+                let mut client = connect(*port);
+                let key = format!("{{hello}}{writer}");
+                let mut count = 0;
                 while !is_done.load(Ordering::Relaxed) {
                     client.send(
                         &[request(&["incr", &key]), request(&["incr", "{foo}"])]
@@ -61,7 +62,8 @@ fn pipelines_run_once_and_in_order_through_switchovers_and_migrations() {
 #[test]
 fn a_scan_returns_every_key_through_a_switchover_and_a_migration() {
     let (nodes, ports) = cluster(&[]);
-    let (mut client, mut found) = (connect(ports[1]), BTreeSet::new());
+    let mut client = connect(ports[1]);
+    let mut found = BTreeSet::new();
     let mut keys = fill(&mut client, "key:", 300);
     keys.extend(fill(&mut client, "{hello}", 300));
     let mut cursor = scan(&mut client, "0", 100, &mut found);
@@ -81,7 +83,8 @@ fn a_scan_returns_every_key_through_a_switchover_and_a_migration() {
 #[test]
 fn a_migration_is_no_deletion_for_subscribers() {
     let (nodes, ports) = cluster(&["--notify-keyspace-events", "KA"]);
-    let (mut client, mut subscriber) = (connect(ports[0]), connect(ports[0]));
+    let mut client = connect(ports[0]);
+    let mut subscriber = connect(ports[0]);
     check(&mut client, &[("set {foo} 1", "OK")]);
     run(&mut subscriber, "subscribe __keyspace@0__:{foo}");
     migrate(&nodes[2], &nodes[1], (12_182, 12_182));

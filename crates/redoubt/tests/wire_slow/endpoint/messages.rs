@@ -108,7 +108,8 @@ fn caches_are_invalidated_for_keys_of_all_shards() {
 #[test]
 fn invalidations_are_redirected_in_resp2() {
     let (_nodes, ports) = cluster(&[]);
-    let (mut client, mut listener) = (connect(ports[0]), connect(ports[0]));
+    let mut client = connect(ports[0]);
+    let mut listener = connect(ports[0]);
     let id = listener.id();
     run(&mut listener, "subscribe __redis__:invalidate");
     // No client of another node has that ID.
@@ -127,7 +128,8 @@ fn invalidations_are_redirected_in_resp2() {
 #[test]
 fn a_read_of_several_streams_wakes_for_a_new_entry() {
     let (nodes, ports) = cluster(&[]);
-    let (mut reader, mut writer) = (connect(ports[0]), connect(ports[1]));
+    let mut reader = connect(ports[0]);
+    let mut writer = connect(ports[1]);
     run(&mut writer, "xadd {foo} 1-1 old 1");
     send(&mut reader, "xread block 0 streams {c} {foo} $ $");
     wait_until(

@@ -36,8 +36,8 @@ fn backup_stores_are_restored_and_continued() {
     fs::write(&key, "sample passphrase\n").unwrap();
     let encrypted = ["--key-file", key.path().to_str().unwrap()];
     for (sample, options) in [("backup", &[][..]), ("backup-encrypted", &encrypted[..])] {
-        let (store, server) =
-            (copy(3, sample), Server::start(&["--repl-diskless-sync-delay", "0"]));
+        let store = copy(3, sample);
+        let server = Server::start(&["--repl-diskless-sync-delay", "0"]);
         let address = format!("127.0.0.1:{}", server.port);
         let tool = |arguments: &[&str]| backup(&[arguments, options].concat(), store.path());
         tool(&["restore", &address]);
@@ -66,7 +66,8 @@ fn a_lossless_cluster_serves_a_migrated_slot() {
     let start = |port: u16| {
         start_at(3, "lossless-cluster", port, &format!("{options} --cluster-port {}", port + 100))
     };
-    let (first, second) = ([7321, 7322, 7323].map(start), [7324, 7325, 7326].map(start));
+    let first = [7321, 7322, 7323].map(start);
+    let second = [7324, 7325, 7326].map(start);
     wait_for_primary(&first, "get bar", "stayed");
     wait_for_primary(&second, "get hello", "moved");
     for voter in &first {

@@ -82,7 +82,8 @@ fn commands_that_wait_on_a_former_primary_are_forwarded_to_its_successor() {
     wait_for(&servers[0], "primary", "");
     // It starts no further election, and holds commands for 5 s.
     servers[0].connect().set("lossless-election-timeout", "600000");
-    let (mut writer, mut worker) = (servers[0].connect(), servers[0].connect());
+    let mut writer = servers[0].connect();
+    let mut worker = servers[0].connect();
     writer.send(&request(&["incr", "n"]));
     worker.send(&request(&["brpop", "jobs", "0"]));
     servers[0].wait_for_info("blocked_clients", 2);
@@ -109,7 +110,8 @@ fn a_read_waits_only_for_the_writes_to_its_shards() {
     let servers = group(3);
     servers[0].connect().set("lossless-lease", "20000");
     assert_eq!(say(&servers[0], "mset a old b other"), "OK");
-    let (mut monitor, size) = (servers[0].connect(), servers[0].info("aof_current_size"));
+    let mut monitor = servers[0].connect();
+    let size = servers[0].info("aof_current_size");
     monitor.call(&["monitor"]);
     for replica in &servers[1..] {
         assert_eq!(say(replica, "debug aof-flush-sleep 3000000"), "OK");

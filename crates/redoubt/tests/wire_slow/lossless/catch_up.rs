@@ -15,7 +15,8 @@ fn resume((port, dir): (u16, TempDir)) -> Server {
 
 /// Writes more than the backlog holds, with commands that are not idempotent.
 fn write(primary: &Server) {
-    let (mut client, value) = (primary.connect(), "v".repeat(100_000));
+    let mut client = primary.connect();
+    let value = "v".repeat(100_000);
     for db in 0..32 {
         ask(&mut client, &format!("select {}", db % 3));
         assert_eq!(client.call(&["append", "k", &value]).as_error(), None);
@@ -92,7 +93,8 @@ fn an_uncommitted_tail_of_an_old_term_is_dropped_locally() {
         servers.extend(others.drain(..).map(resume));
         write(&servers[elected(servers.iter())]);
     }
-    let (primary, former) = (&servers[elected(servers.iter())], resume(former));
+    let primary = &servers[elected(servers.iter())];
+    let former = resume(former);
     assert_eq!(full_syncs(primary, &former), 0);
     wait_for(primary, "voters_in_sync", "3");
     assert_eq!(full_syncs(primary, &resume(stop(former))), 0, "the AOF has lost the tail too");

@@ -27,7 +27,8 @@ fn part(dir: &Path, suffix: &str) -> PathBuf {
 /// Returns stopped voters of which the last lacks the key `k`, and the log and the watermark of the second before that.
 fn voters_with_one_behind() -> ([Stopped; 3], Backup) {
     let mut servers = group(3);
-    let (behind, dir) = (stop(servers.remove(2)), servers[1].dir.path());
+    let behind = stop(servers.remove(2));
+    let dir = servers[1].dir.path();
     let paths = [dir.join("redoubt.watermark"), part(dir, "incr.aof")];
     let backup = paths.into_iter().map(|path| (path.clone(), fs::read(path).unwrap())).collect();
     assert_eq!(say(&servers[0], &format!("set padding {}", "x".repeat(500))), "OK");
@@ -136,7 +137,8 @@ fn a_select_without_its_checksum_does_not_count_toward_the_offset() {
     say(&voter, "bgrewriteaof");
     let states = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
     wait_until(|| voter.infos(states) == [0; 2], || "the rewrite continues".to_owned());
-    let (mut stopped, mut offsets) = (stop(voter), Vec::new());
+    let mut stopped = stop(voter);
+    let mut offsets = Vec::new();
     let select = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
     for contents in ["", select, &format!("{select}#SUM:0000")] {
         fs::write(part(stopped.1.path(), "incr.aof"), contents).unwrap();

@@ -9,7 +9,8 @@ use crate::support::server::{Server, wait_until};
 fn voters_that_have_all_moved_need_no_recovery() {
     let servers = group(3);
     assert_eq!(say(&servers[0], "set k v"), "OK");
-    let (group, directories) = (field(&servers[0], "group"), servers.into_iter().map(Server::kill));
+    let group = field(&servers[0], "group");
+    let directories = servers.into_iter().map(Server::kill);
     let moved: Vec<_> = directories
         .collect::<Vec<_>>()
         .into_iter()

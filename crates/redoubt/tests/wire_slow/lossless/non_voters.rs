@@ -43,10 +43,12 @@ fn a_non_voter_is_promoted_only_after_it_is_detached() {
 #[test]
 fn a_non_voter_remembers_the_mode_in_its_snapshot() {
     let servers = group(3);
-    let (replica, primary) = (replica_of(&servers[0], &[]), servers[0].port.to_string());
+    let replica = replica_of(&servers[0], &[]);
+    let primary = servers[0].port.to_string();
     assert_eq!(say(&replica, "save"), "OK");
     drop(servers);
-    let (port, dir) = (replica.port, replica.kill());
+    let port = replica.port;
+    let dir = replica.kill();
     assert_refused(
         &restart(dir, port, &["--replicaof", "127.0.0.1", &primary]),
         "replicaof no one",
@@ -67,7 +69,8 @@ fn a_removed_voter_is_promotable_once_its_group_has_left_the_mode() {
 
 #[test]
 fn the_sentinel_of_a_non_voter_reports_each_elected_primary_and_redirects_its_server() {
-    let (mut servers, port) = (group(3), ports::free(1).unwrap());
+    let mut servers = group(3);
+    let port = ports::free(1).unwrap();
     let replica =
         replica_of(&servers[0], &["--sentinel-port", &port.to_string(), "--replica-priority", "1"]);
     let mut sentinel = Client::new(TcpStream::connect(("127.0.0.1", port)).unwrap());

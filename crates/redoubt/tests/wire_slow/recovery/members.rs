@@ -9,7 +9,8 @@ fn replica_of(primary: &Server) -> Server {
     let replica =
         Server::start(&["--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", &port]);
     // The backup asks the primary, which lists the replica only after its first acknowledgment.
-    let (mut client, row) = (primary.connect(), format!("port={},state=online", replica.port));
+    let mut client = primary.connect();
+    let row = format!("port={},state=online", replica.port);
     wait_until(
         || ask(&mut client, "info replication").contains(&row),
         || "the replica does not sync".to_owned(),

@@ -65,7 +65,8 @@ fn keys_that_were_deleted_during_a_migration_stay_deleted() {
 #[test]
 fn a_key_that_an_active_region_deleted_before_a_migration_stays_deleted() {
     let nodes = cluster::primaries(2, &["--region-name", "a"]);
-    let (source, target) = (&nodes[0], &nodes[1]);
+    let source = &nodes[0];
+    let target = &nodes[1];
     let address = format!("127.0.0.1:{}", source.server.port);
     let keys = [KEYS[1], KEYS[2]];
     for key in keys {

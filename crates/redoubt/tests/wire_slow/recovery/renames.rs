@@ -11,7 +11,8 @@ const RENAME: [&str; 3] = ["--rename-command", "FLUSHDB", SECRET];
 
 #[test]
 fn a_renamed_command_is_replayed_and_found_under_both_names() {
-    let (site, target) = (Site::with(&RENAME), Server::start(&[]));
+    let site = Site::with(&RENAME);
+    let target = Server::start(&[]);
     let _run = site.run();
     site.write(&["set a 1", "multi", &SECRET.to_uppercase(), "set b 2", "exec"]);
     assert!(site.backup(&["verify"]).contains(": 1 keys"));

@@ -74,8 +74,8 @@ fn a_repeated_undo_restores_the_same_state_of_a_cluster() {
             2,
             &[renames, &["--repl-diskless-sync-delay", "0"]].concat(),
         );
-        let (store, address) =
-            (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", nodes[0].server.port));
+        let store = tempfile::tempdir().unwrap();
+        let address = format!("127.0.0.1:{}", nodes[0].server.port);
         let _run = Process(
             command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap(),
         );

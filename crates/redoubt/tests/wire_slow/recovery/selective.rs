@@ -65,7 +65,8 @@ fn undoing_one_del_changes_nothing_else() {
 
 #[test]
 fn a_dry_run_lists_every_change_and_makes_none() {
-    let (site, target) = (Site::new(), Server::start(&[]));
+    let site = Site::new();
+    let target = Server::start(&[]);
     for (server, own) in [(&site.server, "old"), (&target, "new")] {
         let mut client = server.connect();
         for name in ["both", own] {
@@ -127,8 +128,8 @@ fn a_selective_restore_does_not_complete_an_interrupted_one() {
 #[test]
 fn selected_keys_are_restored_on_every_shard() {
     let nodes = crate::support::cluster::primaries(2, &[]);
-    let (store, address) =
-        (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", nodes[0].server.port));
+    let store = tempfile::tempdir().unwrap();
+    let address = format!("127.0.0.1:{}", nodes[0].server.port);
     let _run =
         Process(command(&["run", &address], store.path()).stdout(Stdio::null()).spawn().unwrap());
     for lines in [

@@ -71,7 +71,8 @@ fn parse_operation<'a>(args: &mut Args<'a>) -> Result<Operation<'a>, CommandErro
 }
 
 fn arop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, range) = (args.key()?, IndexRange::parse(args)?);
+    let key = args.key()?;
+    let range = IndexRange::parse(args)?;
     let operation = parse_operation(args)?;
     let elements = range.elements(cx.keys.read::<Array>(key)?).map(|(_, element)| element);
     match operation {

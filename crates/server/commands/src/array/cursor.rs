@@ -87,7 +87,8 @@ pub const ARLASTITEMS: Command = Command {
 };
 
 fn arinsert(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, limits) = (args.key()?, limits(cx));
+    let key = args.key()?;
+    let limits = limits(cx);
     let first = cx.keys.peek_at::<Array>(key)?.map_or(0, |array| array.cursor);
     let last = last_index(first, args.left())
         .ok_or_else(|| CommandError::text("ERR insert index overflow"))?;
@@ -104,7 +105,8 @@ fn arinsert(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn arring(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, limits) = (args.key()?, limits(cx));
+    let key = args.key()?;
+    let limits = limits(cx);
     let size = args.integer().map_err(|_| CommandError::text("ERR invalid size"))?;
     let size = u64::try_from(size).ok().and_then(NonZeroU64::new);
     let size = size.ok_or_else(|| CommandError::text("ERR size must be positive"))?;
@@ -125,7 +127,8 @@ fn arnext(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn arseek(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, cursor) = (args.key()?, parse_unsigned(args.bytes()?)?);
+    let key = args.key()?;
+    let cursor = parse_unsigned(args.bytes()?)?;
     let edited = cx.keys.edit::<Array, ()>(key, |array| {
         array.cursor = cursor;
         Ok(())

@@ -88,7 +88,8 @@ fn armget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn argetrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, range) = (args.key()?, IndexRange::parse(args)?);
+    let key = args.key()?;
+    let range = IndexRange::parse(args)?;
     let array = cx.keys.read::<Array>(key)?;
     let len = usize::try_from(range.start.abs_diff(range.end) + 1).unwrap_or(usize::MAX);
     if len > RANGE_LEN_MAX {
@@ -106,7 +107,8 @@ fn argetrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn arscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, range) = (args.key()?, IndexRange::parse(args)?);
+    let key = args.key()?;
+    let range = IndexRange::parse(args)?;
     let limit = match args.left() {
         0 => usize::MAX,
         2 if args.take_token("LIMIT") => parse_limit(args.bytes()?)?,

@@ -62,7 +62,8 @@ fn arcount(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn arinfo(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, is_full) = (args.key()?, args.take_token("FULL"));
+    let key = args.key()?;
+    let is_full = args.take_token("FULL");
     args.end()?;
     let array = cx.keys.read::<Array>(key)?.ok_or(CommandError::NoSuchKey)?;
     let mut counts = vec![

@@ -144,7 +144,8 @@ fn write_matches<'a>(
     matches: impl Iterator<Item = (u64, &'a [u8])>,
     with_elements: bool,
 ) {
-    let (header, mut written) = (reply.deferred(), 0);
+    let header = reply.deferred();
+    let mut written = 0;
     for (index, element) in matches {
         if with_elements {
             reply.array(2);

@@ -230,7 +230,9 @@ impl<'a> Translator<'a> {
     }
 
     fn open_group(&mut self) -> Result<(), RegexError> {
-        let (start, ignored_case, mut is_implicit) = (self.out.len(), self.ignores_case, false);
+        let start = self.out.len();
+        let ignored_case = self.ignores_case;
+        let mut is_implicit = false;
         if self.take(b"?#") {
             self.take_while(usize::MAX, |&byte| byte != b')');
             self.item = start;
@@ -274,7 +276,8 @@ impl<'a> Translator<'a> {
 
     /// Translates a bracket expression after its `[`. A backslash is an ordinary character in it.
     fn bracket(&mut self) -> Result<(), RegexError> {
-        let (is_negated, mut ranges) = (self.take(b"^"), Vec::new());
+        let is_negated = self.take(b"^");
+        let mut ranges = Vec::new();
         loop {
             let is_first = ranges.is_empty();
             match *self.rest {

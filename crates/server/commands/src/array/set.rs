@@ -37,7 +37,8 @@ pub const ARMSET: Command = Command {
 };
 
 fn arset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, first) = (args.key()?, parse_index(args.bytes()?)?);
+    let key = args.key()?;
+    let first = parse_index(args.bytes()?)?;
     let last = last_index(first, args.left())
         .ok_or_else(|| CommandError::text("ERR array index overflow"))?;
     set_all(cx, key, (first..=last).zip(args.arguments()), Event::ArraySet)
@@ -61,7 +62,9 @@ fn set_all<'a>(
     elements: impl Iterator<Item = (u64, &'a [u8])>,
     event: Event,
 ) -> CommandResult {
-    let (limits, mut written, mut added) = (limits(cx), 0, 0);
+    let limits = limits(cx);
+    let mut written = 0;
+    let mut added = 0;
     cx.keys.edit_or_create::<Array, ()>(key, |array| {
         for (index, element) in elements {
             added += usize::from(array.set(index, element, limits));

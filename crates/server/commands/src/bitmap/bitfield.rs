@@ -147,7 +147,8 @@ fn parse_one(
     args: &mut Args<'_>,
     overflow: Overflow,
 ) -> Result<Operation, CommandError> {
-    let (name, left) = (args.bytes()?, args.left());
+    let name = args.bytes()?;
+    let left = args.left();
     let is = |token: &str| name.eq_ignore_ascii_case(token.as_bytes());
     let needed = if is("GET") {
         2

@@ -61,10 +61,12 @@ fn parse(name: &[u8], sources: usize) -> Result<Operation, CommandError> {
 }
 
 fn bitop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (name, destination) = (args.bytes()?, args.key()?);
+    let name = args.bytes()?;
+    let destination = args.key()?;
     let operation = parse(name, args.left())?;
     let mut combination = Combination::new(operation);
-    let (mut digits, mut longest) = (itoa::Buffer::new(), 0);
+    let mut digits = itoa::Buffer::new();
+    let mut longest = 0;
     while let Some(key) = args.next() {
         let text = cx.keys.string(key)?;
         let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));

@@ -42,7 +42,8 @@ pub const BITPOS: Command = Command {
 };
 
 fn bitpos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, bit) = (args.key()?, args.integer()?);
+    let key = args.key()?;
+    let bit = args.integer()?;
     if !(0..=1).contains(&bit) {
         return Err(CommandError::text("ERR The bit argument must be 1 or 0."));
     }

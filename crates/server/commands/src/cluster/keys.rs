@@ -76,7 +76,8 @@ fn count_keys_in_slot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResul
 
 fn get_keys_in_slot(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     require_cluster_mode(cx)?;
-    let (slot, most) = (slot(args.integer()?), usize::try_from(args.integer()?));
+    let slot = slot(args.integer()?);
+    let most = usize::try_from(args.integer()?);
     let (Some(slot), Ok(most)) = (slot, most) else {
         return Err(CommandError::text("ERR Invalid slot or number of keys"));
     };

@@ -469,7 +469,8 @@ fn clusterscan_visits_every_key_of_a_node_and_then_redirects() {
     for key in &expected {
         server.check(&format!("set {key} v"), "+OK\r\n");
     }
-    let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+    let mut cursor = "0".to_owned();
+    let mut found = Vec::new();
     let error = loop {
         let reply = server.line(&format!("clusterscan {cursor} count 3"));
         if reply.starts_with('-') {
@@ -502,7 +503,8 @@ fn the_keys_of_slots_are_deleted() {
     server.line("set {here}1 v");
     server.line("set {near}1 v");
     server.line("set {leaves}1 v");
-    let (here, near) = (slot("here"), slot("near"));
+    let here = slot("here");
+    let near = slot("near");
     let trim = format!("trimslots ranges 1 {here} {here}");
     server.check(&trim, &format!("-ERR the slot {here} is served by this node\r\n"));
     server.check("trimslots ranges 2 0 5", "-ERR invalid number of ranges\r\n");

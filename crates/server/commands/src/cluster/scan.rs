@@ -100,7 +100,8 @@ fn slot_of_pattern(pattern: &[u8]) -> Option<u16> {
 
 fn clusterscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     require_cluster_mode(cx)?;
-    let (word, mut only) = (args.bytes()?, None);
+    let word = args.bytes()?;
+    let mut only = None;
     let options = Options::parse_with(args, |args| {
         let taken = args.left() >= 2 && args.take_token("SLOT");
         if taken && only.replace(slot(args)?).is_some() {
@@ -124,7 +125,8 @@ fn clusterscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if only.is_some_and(|slot| slot != cursor.slot) {
         return Err(CommandError::text("ERR Cursor slot mismatch with SLOT argument"));
     }
-    let (mut last, mut keys) = (only.or(matched).unwrap_or(SLOT_COUNT - 1), Vec::new());
+    let mut last = only.or(matched).unwrap_or(SLOT_COUNT - 1);
+    let mut keys = Vec::new();
     if let Some(slot) = matched.filter(|&slot| slot != cursor.slot) {
         // No key of this slot matches, so continue with the pattern's slot if it is still ahead.
         let is_ahead = only.is_none() && slot > cursor.slot;
@@ -149,8 +151,12 @@ fn gather(
     cursor: &mut Cursor,
     last: u16,
 ) -> Vec<Box<[u8]>> {
-    let (db, now, routes) = (cx.keys.db, cx.now, cx.node.data().slots().routes());
-    let (first, mut left, mut keys) = (cursor.slot, options.scan.count, Vec::new());
+    let db = cx.keys.db;
+    let now = cx.now;
+    let routes = cx.node.data().slots().routes();
+    let first = cursor.slot;
+    let mut left = options.scan.count;
+    let mut keys = Vec::new();
     let is_local = |slot: u16| routes.is_in_own_shard(slot) && !routes.held.contains(slot);
     cx.keys.release();
     while left > 0 && cursor.slot <= last && (cursor.slot == first || is_local(cursor.slot)) {

@@ -98,7 +98,8 @@ fn slot_stats(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn counted(cx: &Context<'_>, slots: impl Iterator<Item = u16>) -> Vec<Stat> {
     let routes = cx.node.data().slots().routes();
     let stat = |slot: u16| {
-        let (keys, usage) = (Slot(slot), cx.node.data().slots().usages.of(slot));
+        let keys = Slot(slot);
+        let usage = cx.node.data().slots().usages.of(slot);
         let keys = cx.node.keys_of_slot(keys).found as u64;
         (slot, [keys, usage.micros, usage.bytes_in, usage.bytes_out])
     };
@@ -107,7 +108,8 @@ fn counted(cx: &Context<'_>, slots: impl Iterator<Item = u16>) -> Vec<Stat> {
 
 /// Parses the maximum number of slots to return and whether the order is descending.
 fn order(args: &mut Args<'_>) -> Result<(usize, bool), CommandError> {
-    let (mut limit, mut descends) = (None, None);
+    let mut limit = None;
+    let mut descends = None;
     while args.left() > 0 {
         let is_repeated = if args.left() > 1 && args.take_token("LIMIT") {
             let requested = usize::try_from(args.integer()?).unwrap_or(0);

@@ -137,8 +137,8 @@ mod tests {
     #[test]
     fn chooses_the_protocol() {
         let mut server = Server::new();
-        let (two, three) =
-            (hello_reply("*14", 2, "$6\r\nmaster"), hello_reply("%7", 3, "$6\r\nmaster"));
+        let two = hello_reply("*14", 2, "$6\r\nmaster");
+        let three = hello_reply("%7", 3, "$6\r\nmaster");
         server.check("hello", &two);
         server.check("hello 3", &three);
         server.check("get nokey", "_\r\n");

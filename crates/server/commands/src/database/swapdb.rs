@@ -33,8 +33,10 @@ fn number(word: &[u8], which: &str) -> Result<i64, CommandError> {
 fn swapdb(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     refuse_in_cluster(cx, "SWAPDB")?;
     cx.check_operation(Operation::SwapDatabases)?;
-    let (one, other) = (number(args.bytes()?, "first")?, number(args.bytes()?, "second")?);
-    let (one, other) = (existing(cx, one)?, existing(cx, other)?);
+    let one = number(args.bytes()?, "first")?;
+    let other = number(args.bytes()?, "second")?;
+    let one = existing(cx, one)?;
+    let other = existing(cx, other)?;
     cx.keys.release();
     if one != other {
         cx.node.data().keyspace().each_shard(|_, shard| shard.swap(one, other, cx.now));

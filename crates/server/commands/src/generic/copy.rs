@@ -67,7 +67,8 @@ fn same_object_error() -> CommandError {
 
 fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let (from, to) = (args.key()?, args.key()?);
-    let (mut db, mut replace) = (cx.keys.db, false);
+    let mut db = cx.keys.db;
+    let mut replace = false;
     while args.left() > 0 {
         if args.take_token("REPLACE") {
             replace = true;
@@ -126,7 +127,8 @@ fn move_key(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !cx.session.is_replaying {
         refuse_with_one_database(cx, "MOVE")?;
     }
-    let (key, to) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let to = args.bytes()?;
     let (from, to) = (cx.keys.db, db_index(cx, to)?);
     if from == to {
         return Err(same_object_error());

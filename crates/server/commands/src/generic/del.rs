@@ -77,8 +77,8 @@ mod tests {
     fn large_values_are_freed_lazily_on_every_kind_of_deletion() {
         let mut server = Server::new();
         let settings = server.node().settings();
-        let (expire, overwrite) =
-            (&settings.lazyfree_lazy_expire, &settings.lazyfree_lazy_server_del);
+        let expire = &settings.lazyfree_lazy_expire;
+        let overwrite = &settings.lazyfree_lazy_server_del;
         let payload = b"\x00\x01v\x0a\x00\x91\x08\xce\xb2\x19\x38\x8a\xce";
         let restore: &[&[u8]] = &[b"restore", b"big", b"1", payload, b"replace", b"absttl"];
         let members: Vec<_> = (0..1_000).map(|number| format!(" member-{number}")).collect();
@@ -95,7 +95,8 @@ mod tests {
                 server.line(&add);
                 let before = server.node().memory().lazyfree().freed();
                 if words.is_empty() {
-                    let (shard, hash) = (Keyspace::shard_of(b"big"), Keyspace::hash(b"big"));
+                    let shard = Keyspace::shard_of(b"big");
+                    let hash = Keyspace::hash(b"big");
                     let mut shard = server.node().data().keyspace().lock(shard);
                     assert!(shard.set_expire_at(DbId::ZERO, hash, b"big", Some(Millis(1))));
                     drop(shard);

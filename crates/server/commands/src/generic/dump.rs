@@ -227,7 +227,9 @@ fn deserialize_entry(
 }
 
 fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, ttl, bytes) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let ttl = args.bytes()?;
+    let bytes = args.bytes()?;
     let options = Options::parse(args)?;
     if !options.replace && cx.keys.peek_metadata(key).is_some() {
         return Err(CommandError::text("BUSYKEY Target key name already exists."));
@@ -324,14 +326,12 @@ mod tests {
         let mut server = Server::new();
         server.line("set busy v");
         let damaged = "-ERR DUMP payload version or checksum are wrong\r\n";
-        let (ttl, idle) = (
-            "-ERR Invalid TTL value, must be >= 0\r\n",
-            "-ERR Invalid IDLETIME value, must be >= 0\r\n",
-        );
+        let ttl = "-ERR Invalid TTL value, must be >= 0\r\n";
+        let idle = "-ERR Invalid IDLETIME value, must be >= 0\r\n";
         let freq = "-ERR Invalid FREQ value, must be >= 0 and <= 255\r\n";
         let busy = "-BUSYKEY Target key name already exists.\r\n";
-        let (syntax, number) =
-            ("-ERR syntax error\r\n", "-ERR value is not an integer or out of range\r\n");
+        let syntax = "-ERR syntax error\r\n";
+        let number = "-ERR value is not an integer or out of range\r\n";
         for (head, tail, expected) in [
             ("restore busy 0", "", busy),
             ("restore busy -1", "", busy),

@@ -162,7 +162,8 @@ impl Condition {
 }
 
 fn expire(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
-    let (key, number) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let number = args.bytes()?;
     let condition = Condition::parse(args)?;
     let number = values::string::parse_i64(number).ok_or(CommandError::NotInteger)?;
     let instant = form.instant(number, cx.now, cx.command.command.spec.name)?;

@@ -83,7 +83,9 @@ pub const PEXPIREMEMBERAT: Command = Command {
 };
 
 fn expire_member(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
-    let (key, member, number) = (args.key()?, args.bytes()?, args.integer()?);
+    let key = args.key()?;
+    let member = args.bytes()?;
+    let number = args.integer()?;
     let form = match args.next() {
         None => form,
         Some(unit) if unit.eq_ignore_ascii_case(b"s") => EX,
@@ -160,7 +162,8 @@ fn expire_in<C: ExpiringMembers>(
     if !set.is_some_and(|set| C::has(set, member)) {
         return Ok(false);
     }
-    let (db, at) = (cx.keys.db, millis(instant));
+    let db = cx.keys.db;
+    let at = millis(instant);
     cx.keys.declare(key, || [Change::Update(Element::Member(C::KIND, member))]);
     if cx.keys.is_due(at) {
         let edited = cx.keys.edit::<C, _>(key, |set| {

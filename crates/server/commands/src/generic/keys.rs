@@ -133,7 +133,8 @@ impl Names {
 }
 
 fn keys(cx: &mut Context<'_>, args: &mut Args<'_>, coverage: &Coverage) -> CommandResult {
-    let (db, now) = (cx.keys.db, cx.keys.fields_now());
+    let db = cx.keys.db;
+    let now = cx.keys.fields_now();
     let filter = Filter { db, pattern: args.bytes()?.to_vec(), now, coverage: coverage.clone() };
     cx.keys.release();
     let data = cx.node.data();
@@ -156,7 +157,8 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>, coverage: &Coverage) -> Comma
     if !is_locked {
         return Ok(());
     }
-    let (header, mut found) = (cx.reply.deferred(), 0);
+    let header = cx.reply.deferred();
+    let mut found = 0;
     for index in shards {
         for key in filter.select(cx.keys.shard_at(index).and_then(|shard| shard.db(filter.db))) {
             cx.reply.bulk(key);
@@ -184,7 +186,8 @@ fn reply_observing(cx: &mut Context<'_>, filter: Filter) -> CommandResult {
         let changed = AHashMap::from_iter(changed);
         let unchanged = scanned.iter().filter(|key| !changed.contains_key(*key));
         let existing = changed.iter().filter(|(_, exists)| **exists).map(|(key, _)| &**key);
-        let (header, mut found) = (cx.reply.deferred(), 0);
+        let header = cx.reply.deferred();
+        let mut found = 0;
         for key in unchanged.chain(existing) {
             cx.reply.bulk(key);
             found += 1;
@@ -242,10 +245,12 @@ mod tests {
         server.line("mset moving:0 v other v");
         server.set_expired("kgone", "v");
         assert!(server.line("keys k*").starts_with(&format!("*{KEYS}\r\n")));
-        let (keyspace, is_done) = (server.node().data().keyspace(), AtomicBool::new(false));
+        let keyspace = server.node().data().keyspace();
+        let is_done = AtomicBool::new(false);
         let name = |at: usize| format!("moving:{}", at % 64).into_bytes();
         let rename = |from: &[u8], to: &[u8]| {
-            let (source, target) = (Keyspace::shard_of(from), Keyspace::shard_of(to));
+            let source = Keyspace::shard_of(from);
+            let target = Keyspace::shard_of(to);
             let mut locks = LockSet::none(keyspace);
             let shards = BTreeSet::from([source, target]);
             locks.replace(&Vec::from_iter(shards));

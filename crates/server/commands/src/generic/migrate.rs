@@ -136,7 +136,9 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 /// Returns `key` and its linked keys if they must migrate as a unit, which is the case while their slot is migrating.
 /// Otherwise returns no keys.
 fn unit_of(cx: &mut Context<'_>, key: &[u8]) -> BTreeSet<Box<[u8]>> {
-    let (db, slot, slots) = (cx.keys.db, Slot::of(key), cx.node.data().slots());
+    let db = cx.keys.db;
+    let slot = Slot::of(key);
+    let slots = cx.node.data().slots();
     let has_links = cx.keys.peek(key).is_some_and(|entry| !links::linked_keys(entry).is_empty());
     if !has_links || !slots.is_on() || !slots.routes().open.contains_key(&slot.0) {
         return BTreeSet::new();
@@ -148,10 +150,15 @@ fn unit_of(cx: &mut Context<'_>, key: &[u8]) -> BTreeSet<Box<[u8]>> {
 /// Parses the target and the keys, reporting errors in the same order as Redis.
 fn parse<'a>(args: &mut Args<'a>) -> Result<(Target, Vec<&'a [u8]>), CommandError> {
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-    let (host, port) = (text(args.bytes()?), text(args.bytes()?));
-    let (key, db, timeout) = (args.key()?, args.bytes()?, args.bytes()?);
+    let host = text(args.bytes()?);
+    let port = text(args.bytes()?);
+    let key = args.key()?;
+    let db = args.bytes()?;
+    let timeout = args.bytes()?;
     let mut keys = vec![key];
-    let (mut copy, mut replace, mut login) = (false, false, None);
+    let mut copy = false;
+    let mut replace = false;
+    let mut login = None;
     while let Some(option) = args.next() {
         let is = |token: &str| option.eq_ignore_ascii_case(token.as_bytes());
         if is("COPY") {
@@ -176,7 +183,8 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<(Target, Vec<&'a [u8]>), CommandErro
         }
     }
     let integer = |word| values::string::parse_i64(word).ok_or(CommandError::NotInteger);
-    let (timeout, db) = (integer(timeout)?, integer(db)?);
+    let timeout = integer(timeout)?;
+    let db = integer(db)?;
     let timeout = u64::try_from(timeout).ok().filter(|&ms| ms > 0);
     let timeout = timeout.map_or(TIMEOUT_DEFAULT, Millis);
     let port = port.parse().unwrap_or(0);

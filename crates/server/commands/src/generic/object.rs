@@ -192,7 +192,8 @@ mod tests {
     #[test]
     fn encodings() {
         let mut server = Server::new();
-        let (short, long) = ("x".repeat(44), "x".repeat(45));
+        let short = "x".repeat(44);
+        let long = "x".repeat(45);
         for (line, name) in [
             ("set k 12", "int"),
             ("set k abc", "embstr"),

@@ -58,7 +58,8 @@ fn remove_expired(cx: &mut Context<'_>, shard: &mut Shard, expired: &[Box<[u8]>]
 }
 
 fn sample_key(cx: &mut Context<'_>, coverage: &Coverage) -> Option<Box<[u8]>> {
-    let (keyspace, db) = (cx.node.data().keyspace(), cx.keys.db);
+    let keyspace = cx.node.data().keyspace();
+    let db = cx.keys.db;
     let mut random = Random::for_sampling();
     for _ in 0..SAMPLES_MAX {
         let mut census = keyspace.census();
@@ -83,7 +84,8 @@ fn first_live(cx: &mut Context<'_>, coverage: &Coverage) -> Option<Box<[u8]>> {
         let mut cursor = 0;
         loop {
             let mut shard = cx.node.data().keyspace().lock(index);
-            let (mut live, mut expired) = (None, Vec::new());
+            let mut live = None;
+            let mut expired = Vec::new();
             for _ in 0..BUCKETS_PER_LOCK {
                 cursor = shard.scan(db, cursor, |entry| match key_of(cx, entry) {
                     Ok(key) if coverage.contains(&key) => live = Some(key),

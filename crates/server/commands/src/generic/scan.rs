@@ -178,11 +178,16 @@ fn gather(
     position: &mut ScanPosition,
     found: &mut Vec<u8>,
 ) -> usize {
-    let (db, now) = (cx.keys.db, cx.keys.fields_now());
+    let db = cx.keys.db;
+    let now = cx.keys.fields_now();
     let mut writer = Writer::new(found, cx.reply.protocol());
-    let (mut written, mut examined, mut buckets) = (0, 0, 0);
-    let (count, buckets_max) = (options.scan.count, options.scan.steps_max());
-    let (expires, at_once) = (cx.node.expires(), !cx.session.executing);
+    let mut written = 0;
+    let mut examined = 0;
+    let mut buckets = 0;
+    let count = options.scan.count;
+    let buckets_max = options.scan.steps_max();
+    let expires = cx.node.expires();
+    let at_once = !cx.session.executing;
     let mut expired: Vec<Box<[u8]>> = Vec::new();
     cx.keys.release();
     while !position.is_end() {

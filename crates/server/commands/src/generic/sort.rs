@@ -359,7 +359,8 @@ fn sort(cx: &mut Context<'_>, args: &mut Args<'_>, stores: bool) -> CommandResul
     let login = &cx.session.info.login;
     let may_read =
         login.may_read_all_keys(cx.command.acl_request(args.request(), cx.node, cx.keys.db));
-    let (node, session) = (cx.node, &*cx.session);
+    let node = cx.node;
+    let session = &*cx.session;
     let key = args.key()?;
     // Returns the reason, if any, why the keys derived from a pattern cannot be read.
     let denied = |pattern: &[u8]| {
@@ -409,7 +410,8 @@ fn store(
 ) -> CommandResult {
     let db = cx.keys.db;
     let limits = crate::list::limits(cx);
-    let (mut list, mut len) = (List::default(), 0);
+    let mut list = List::default();
+    let mut len = 0;
     let mut push = |element: &[u8]| {
         list.push(End::Right, element, limits);
         len += 1;

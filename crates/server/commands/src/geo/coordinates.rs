@@ -84,7 +84,8 @@ fn format_distance(distance: f64) -> String {
     let scaled = distance * 10_000.0;
     if scaled > 0.0 && scaled < 1e12 && (scaled.fract() - 0.5).abs() > 0.001 {
         let rounded = (scaled + 0.5) as u64;
-        let (mut whole, mut fraction) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut whole = itoa::Buffer::new();
+        let mut fraction = itoa::Buffer::new();
         // The leading 1 preserves the fraction's zeros.
         let fraction = &fraction.format(10_000 + rounded % 10_000)[1..];
         return [whole.format(rounded / 10_000), ".", fraction].concat();

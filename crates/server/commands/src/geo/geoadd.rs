@@ -37,8 +37,9 @@ pub const GEOADD: Command = Command {
 
 fn geoadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
-    let (mut words, mut nx, mut xx): (Vec<Vec<u8>>, _, _) =
-        (vec![b"zadd".to_vec(), key.to_vec()], false, false);
+    let mut words: Vec<Vec<u8>> = vec![b"zadd".to_vec(), key.to_vec()];
+    let mut nx = false;
+    let mut xx = false;
     while let Some(word) = args.peek() {
         if args.take_token("NX") {
             nx = true;

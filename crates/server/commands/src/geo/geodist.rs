@@ -28,7 +28,9 @@ pub const GEODIST: Command = Command {
 };
 
 fn geodist(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, one, other) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let one = args.bytes()?;
+    let other = args.bytes()?;
     let word = args.next();
     // An extra argument is reported before an invalid unit.
     args.end()?;

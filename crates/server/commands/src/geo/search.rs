@@ -129,7 +129,8 @@ impl<'a> Query<'a> {
                 if set.is_some() {
                     self.shape = Some(circle(args)?);
                 } else {
-                    let (_radius, _unit) = (args.bytes()?, args.bytes()?);
+                    let _radius = args.bytes()?;
+                    let _unit = args.bytes()?;
                 }
             }
             SearchCommand::Search { .. } => {}

@@ -189,7 +189,8 @@ pub(super) fn expire_fields(
     condition: Condition,
     instant: i64,
 ) -> Result<PerField<i64>, CommandError> {
-    let (now, at) = (cx.keys.fields_now(), millis(instant));
+    let now = cx.keys.fields_now();
+    let at = millis(instant);
     let passed = cx.keys.is_due(at);
     let code = |hash: HashRef<'_>, field: &[u8]| match hash.expire_at(field, now) {
         None => NO_FIELD,

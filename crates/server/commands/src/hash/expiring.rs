@@ -171,7 +171,8 @@ fn values(
     remove_expired(cx, key, fields.iter().copied())?;
     let now = cx.keys.fields_now();
     let hash = cx.keys.peek_at::<Hash>(key)?;
-    let (mut reply_bytes, mut values) = (0, Vec::with_capacity(fields.len()));
+    let mut reply_bytes = 0;
+    let mut values = Vec::with_capacity(fields.len());
     for field in fields {
         let value = hash.and_then(|hash| hash.get(field, now));
         let value = value.map(structures::Item::to_vec);
@@ -239,7 +240,8 @@ fn remove<'a>(
 }
 
 fn hgetex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, mut expiry) = (args.key()?, Expiry::Unspecified);
+    let key = args.key()?;
+    let mut expiry = Expiry::Unspecified;
     cx.keys.peek_at::<Hash>(key)?;
     let fields = syntax(1).fields_among(args, |args| expiry.take(cx, args, "PERSIST"))?;
     let mut values = values(cx, key, &fields)?;
@@ -271,7 +273,9 @@ struct HsetexArgs<'a> {
 
 impl<'a> HsetexArgs<'a> {
     fn parse(cx: &Context<'_>, args: &mut Args<'a>) -> Result<HsetexArgs<'a>, CommandError> {
-        let (present, expiry, data) = (None, Expiry::Unspecified, Vec::new());
+        let present = None;
+        let expiry = Expiry::Unspecified;
+        let data = Vec::new();
         let mut parsed_args = HsetexArgs { exists: None, present, expiry, data };
         parsed_args.data =
             syntax(2).fields_among(args, |args| parsed_args.take_option(cx, args))?;
@@ -356,7 +360,9 @@ fn put_expired(cx: &mut Context<'_>, key: &[u8], parsed_args: &HsetexArgs<'_>) -
 
 /// Sets the fields.
 fn put(cx: &mut Context<'_>, key: &[u8], parsed_args: &HsetexArgs<'_>) -> CommandResult {
-    let (db, limits, expiry) = (cx.keys.db, limits(cx), parsed_args.expiry);
+    let db = cx.keys.db;
+    let limits = limits(cx);
+    let expiry = parsed_args.expiry;
     cx.keys.declare(key, || {
         parsed_args.fields().map(|field| Change::Assign(Element::Member(Kind::Hash, field)))
     });

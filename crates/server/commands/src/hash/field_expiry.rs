@@ -19,7 +19,8 @@ pub(crate) fn remove_expired<'a>(
     key: &[u8],
     fields: impl Iterator<Item = &'a [u8]>,
 ) -> Result<(), CommandError> {
-    let (now, expires) = (cx.keys.fields_now(), cx.keys.expires());
+    let now = cx.keys.fields_now();
+    let expires = cx.keys.expires();
     let Some(hash) = cx.keys.peek_at::<Hash>(key)? else { return Ok(()) };
     if !hash.may_have_expired(now) || !expires {
         return Ok(());

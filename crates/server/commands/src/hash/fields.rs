@@ -287,7 +287,8 @@ pub const HINCRBYFLOAT: Command = Command {
 };
 
 fn put_pairs(cx: &mut Context<'_>, args: &mut Args<'_>) -> Result<i64, CommandError> {
-    let (key, limits) = (args.key()?, limits(cx));
+    let key = args.key()?;
+    let limits = limits(cx);
     if args.left() == 0 || !args.left().is_multiple_of(2) {
         return Err(CommandError::Arity(cx.command.full_name.clone()));
     }
@@ -322,9 +323,12 @@ fn hmset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hsetnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, field, value) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let value = args.bytes()?;
     remove_expired(cx, key, std::iter::once(field))?;
-    let (limits, now) = (limits(cx), cx.keys.fields_now());
+    let limits = limits(cx);
+    let now = cx.keys.fields_now();
     let found = cx.keys.peek_at::<Hash>(key)?.is_some_and(|hash| hash.get(field, now).is_some());
     if !found {
         cx.keys.declare(key, || [Change::Assign(Element::Member(Kind::Hash, field))]);
@@ -337,7 +341,9 @@ fn hsetnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hget(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, field, now) = (args.key()?, args.bytes()?, cx.keys.fields_now());
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let now = cx.keys.fields_now();
     let hash = cx.keys.read::<Hash>(key)?;
     if let Some(value) = hash.and_then(|hash| hash.get(field, now)) {
         cx.reply.bulk(value.bytes(&mut itoa::Buffer::new()));
@@ -376,7 +382,9 @@ fn hgetall(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.unlock_for_long_read(&[key]);
         hash = cx.keys.peek_at::<Hash>(key)?;
     }
-    let (header, mut len, mut digits) = (cx.reply.deferred(), 0, itoa::Buffer::new());
+    let header = cx.reply.deferred();
+    let mut len = 0;
+    let mut digits = itoa::Buffer::new();
     for (field, value) in hash.into_iter().flat_map(|hash| hash.iter(now)) {
         cx.reply.bulk(field.bytes(&mut digits));
         cx.reply.bulk(value.bytes(&mut digits));
@@ -394,7 +402,9 @@ fn list(cx: &mut Context<'_>, args: &mut Args<'_>, values: bool) -> CommandResul
         cx.unlock_for_long_read(&[key]);
         hash = cx.keys.peek_at::<Hash>(key)?;
     }
-    let (header, mut len, mut digits) = (cx.reply.deferred(), 0, itoa::Buffer::new());
+    let header = cx.reply.deferred();
+    let mut len = 0;
+    let mut digits = itoa::Buffer::new();
     for (field, value) in hash.into_iter().flat_map(|hash| hash.iter(now)) {
         cx.reply.bulk(if values { value } else { field }.bytes(&mut digits));
         len += 1;
@@ -418,7 +428,9 @@ fn hlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hstrlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, field, now) = (args.key()?, args.bytes()?, cx.keys.fields_now());
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let now = cx.keys.fields_now();
     let value = cx.keys.read::<Hash>(key)?.and_then(|hash| hash.get(field, now));
     let len = value.map(structures::Item::len);
     if len.is_none() {
@@ -429,7 +441,9 @@ fn hstrlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hexists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, field, now) = (args.key()?, args.bytes()?, cx.keys.fields_now());
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let now = cx.keys.fields_now();
     let found = cx.keys.read::<Hash>(key)?.is_some_and(|hash| hash.get(field, now).is_some());
     if !found {
         remove_expired(cx, key, std::iter::once(field))?;
@@ -439,7 +453,8 @@ fn hexists(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, now) = (args.key()?, cx.keys.fields_now());
+    let key = args.key()?;
+    let now = cx.keys.fields_now();
     remove_expired(cx, key, args.arguments())?;
     let hash = cx.keys.peek_at::<Hash>(key)?;
     let is_there = |hash: HashRef<'_>| args.arguments().any(|field| hash.get(field, now).is_some());
@@ -461,9 +476,13 @@ fn hdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hincrby(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, field, by) = (args.key()?, args.bytes()?, args.integer()?);
-    let (limits, now) = (limits(cx), cx.keys.fields_now());
-    let (mut before, mut expiry) = (0, None);
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let by = args.integer()?;
+    let limits = limits(cx);
+    let now = cx.keys.fields_now();
+    let mut before = 0;
+    let mut expiry = None;
     let hash = cx.keys.peek_at::<Hash>(key)?;
     let soonest = hash.and_then(HashRef::soonest);
     if let Some(hash) = hash
@@ -488,15 +507,20 @@ fn hincrby(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn hincrbyfloat(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, field, by) = (args.key()?, args.bytes()?, args.bytes()?);
-    let (limits, now, db) = (limits(cx), cx.keys.fields_now(), cx.keys.db);
+    let key = args.key()?;
+    let field = args.bytes()?;
+    let by = args.bytes()?;
+    let limits = limits(cx);
+    let now = cx.keys.fields_now();
+    let db = cx.keys.db;
     // What is added must be a number, whatever the field holds.
     increment_float(b"0", by).map_err(|error| match error {
         StringError::NotFinite => CommandError::text("ERR value is NaN or Infinity"),
         other => other.into(),
     })?;
     remove_expired(cx, key, std::iter::once(field))?;
-    let (mut before, mut expiry) = (b"0".to_vec(), None);
+    let mut before = b"0".to_vec();
+    let mut expiry = None;
     if let Some(hash) = cx.keys.peek_at::<Hash>(key)?
         && let Some(value) = hash.get(field, now)
     {

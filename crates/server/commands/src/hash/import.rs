@@ -152,7 +152,9 @@ fn prepare(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, limits) = (args.key()?, args.bytes()?, limits(cx));
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let limits = limits(cx);
     // The lookup removes an expired key first.
     let exists = cx.keys.peek_at::<Hash>(key)?.is_some();
     let fields =
@@ -160,7 +162,9 @@ fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if fields.len() != args.left() {
         return Err(CommandError::text("ERR value count does not match fieldset field count"));
     }
-    let (db, mut hash, mut words) = (cx.keys.db, Hash::default(), vec![&b"HSET"[..], key]);
+    let db = cx.keys.db;
+    let mut hash = Hash::default();
+    let mut words = vec![&b"HSET"[..], key];
     for (field, value) in fields.iter().zip(args.arguments()) {
         hash.set(field, value, None, limits);
         words.extend([&**field, value]);

@@ -74,7 +74,8 @@ impl<'a> Pool for LiveFields<'a> {
 }
 
 fn hrandfield(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, now) = (args.key()?, cx.keys.fields_now());
+    let key = args.key()?;
+    let now = cx.keys.fields_now();
     let request = SampleRequest::parse(args, "WITHVALUES")?;
     let hash = cx.keys.read::<Hash>(key)?;
     // A hash whose fields have all expired is treated as missing.

@@ -33,15 +33,19 @@ pub const HSCAN: Command = Command {
 };
 
 fn hscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, cursor, now) = (args.key()?, cursor(args)?, cx.keys.fields_now());
+    let key = args.key()?;
+    let cursor = cursor(args)?;
+    let now = cx.keys.fields_now();
     let Some(hash) = cx.keys.read::<Hash>(key)? else {
         nothing_scanned(cx);
         return Ok(());
     };
     let scan = Scan::parse(args, Some("NOVALUES"))?;
-    let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let mut name = itoa::Buffer::new();
+    let mut text = itoa::Buffer::new();
     scan.run(&mut cx.reply, cursor, |cursor, out| {
-        let (mut examined, mut written) = (0, 0);
+        let mut examined = 0;
+        let mut written = 0;
         let next = hash.scan(cursor, now, |field, value| {
             examined += 1;
             let field = field.bytes(&mut name);

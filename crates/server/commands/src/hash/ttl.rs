@@ -69,7 +69,8 @@ fn seconds(millis: u64) -> u64 {
 }
 
 fn times(cx: &mut Context<'_>, args: &mut Args<'_>, time: fn(u64, u64) -> u64) -> CommandResult {
-    let (key, now) = (args.key()?, cx.now);
+    let key = args.key()?;
+    let now = cx.now;
     cx.keys.read::<Hash>(key)?;
     let fields = named_fields(args)?;
     remove_expired(cx, key, fields.iter().copied())?;

@@ -43,7 +43,8 @@ pub const PFSELFTEST: Command = Command {
 };
 
 fn pfdebug(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (subcommand, key) = (args.bytes()?, args.key()?);
+    let subcommand = args.bytes()?;
+    let key = args.key()?;
     let Some(text) = cx.keys.peek_string(key)? else {
         return Err(CommandError::text("ERR The specified key does not exist"));
     };

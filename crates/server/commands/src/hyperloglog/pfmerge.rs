@@ -31,7 +31,9 @@ fn pfmerge(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let destination = args.key()?;
     let sparse_bytes_max = cx.node.settings().hll_sparse_max_bytes.get();
     let sparse_bytes_max = usize::try_from(sparse_bytes_max).unwrap_or(usize::MAX);
-    let (mut union, mut any_dense, mut next) = (Union::default(), false, Some(destination));
+    let mut union = Union::default();
+    let mut any_dense = false;
+    let mut next = Some(destination);
     while let Some(key) = next {
         if let Some(text) = cx.keys.string(key)? {
             let bytes = checked(&text)?;

@@ -137,7 +137,8 @@ fn blmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn blmove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination) = (args.key()?, args.key()?);
+    let source = args.key()?;
+    let destination = args.key()?;
     let (from, to) = (args.bytes()?, args.bytes()?);
     let ends = (end_of(from)?, end_of(to)?);
     let timeout = wait_time(args.bytes()?, cx.now)?;
@@ -150,7 +151,8 @@ fn blmove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn brpoplpush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination) = (args.key()?, args.key()?);
+    let source = args.key()?;
+    let destination = args.key()?;
     let timeout = wait_time(args.bytes()?, cx.now)?;
     if try_move(cx, source, destination, End::Right, End::Left)? {
         cx.effects.log_instead(cx.keys.db, &[b"RPOPLPUSH", source, destination]);

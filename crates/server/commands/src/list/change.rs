@@ -49,7 +49,8 @@ fn lset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     // The index is parsed after the key lookup, as in Redis.
     let index = resolve_index(args.integer()?, list.len())
         .ok_or_else(|| CommandError::text("ERR index out of range"))?;
-    let (element, limits) = (args.bytes()?, limits(cx));
+    let element = args.bytes()?;
+    let limits = limits(cx);
     cx.keys.declare(key, || [Change::List(ListEdit::Set(index))]);
     cx.keys.edit::<List, bool>(key, |list| Ok(list.set(index, element, limits)))?;
     cx.changed(key, Event::ListSet, 1, false);
@@ -58,7 +59,9 @@ fn lset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn lrem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, requested, element) = (args.key()?, args.integer()?, args.bytes()?);
+    let key = args.key()?;
+    let requested = args.integer()?;
+    let element = args.bytes()?;
     // Earlier releases have accepted and logged this count.
     if requested == i64::MIN && !cx.session.is_replaying {
         return Err(CommandError::Text(format!(
@@ -111,7 +114,9 @@ fn removals(
     count_max: usize,
     backwards: bool,
 ) -> Vec<Change<'static>> {
-    let (mut edits, mut visited, last) = (Vec::new(), 0, list.len().saturating_sub(1));
+    let mut edits = Vec::new();
+    let mut visited = 0;
+    let last = list.len().saturating_sub(1);
     let visit = |item: structures::Item<'_>| {
         if item.is(element) {
             let index = if backwards { last - visited } else { visited - edits.len() };

@@ -39,7 +39,8 @@ fn linsert(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if !is_after && !args.take_token("BEFORE") {
         return Err(CommandError::Syntax);
     }
-    let (pivot, element) = (args.bytes()?, args.bytes()?);
+    let pivot = args.bytes()?;
+    let element = args.bytes()?;
     let Some(list) = cx.keys.peek_at::<List>(key)? else {
         cx.reply.integer(0);
         return Ok(());
@@ -48,7 +49,8 @@ fn linsert(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.reply.integer(-1);
         return Ok(());
     };
-    let (len, limits) = (list.len() + 1, limits(cx));
+    let len = list.len() + 1;
+    let limits = limits(cx);
     cx.keys.declare(key, || [Change::List(ListEdit::Insert(index + usize::from(is_after)))]);
     cx.keys.edit::<List, ()>(key, |list| {
         list.insert(index + usize::from(is_after), element, limits);
@@ -61,7 +63,8 @@ fn linsert(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 /// Returns the index of the first element equal to `target`.
 fn find(list: ListRef<'_>, target: &[u8]) -> Option<usize> {
-    let (mut at, mut is_found) = (0, false);
+    let mut at = 0;
+    let mut is_found = false;
     list.walk(0, |item| {
         is_found = item.is(target);
         at += usize::from(!is_found);

@@ -50,13 +50,15 @@ pub const RPOPLPUSH: Command = Command {
 };
 
 fn lmove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination) = (args.key()?, args.key()?);
+    let source = args.key()?;
+    let destination = args.key()?;
     let (from, to) = (end_of(args.bytes()?)?, end_of(args.bytes()?)?);
     move_element(cx, source, destination, from, to)
 }
 
 fn rpoplpush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination) = (args.key()?, args.key()?);
+    let source = args.key()?;
+    let destination = args.key()?;
     move_element(cx, source, destination, End::Right, End::Left)
 }
 
@@ -88,7 +90,8 @@ pub(super) fn try_move(
     if source != destination {
         cx.keys.peek_at::<List>(destination)?;
     }
-    let (limits, mut removed) = (limits(cx), false);
+    let limits = limits(cx);
+    let mut removed = false;
     cx.keys.declare(source, || [Change::List(ListEdit::Pop(from, 1))]);
     cx.keys.declare(destination, || [Change::List(ListEdit::Push(to, 1))]);
     if source == destination {

@@ -91,7 +91,8 @@ struct Move<'a> {
 impl<'a> Move<'a> {
     /// Parses the keys and ends, for a move of one element.
     fn parse(args: &mut Args<'a>) -> Result<Move<'a>, CommandError> {
-        let (source, destination) = (args.key()?, args.key()?);
+        let source = args.key()?;
+        let destination = args.key()?;
         let (from, to) = (end_of(args.bytes()?)?, end_of(args.bytes()?)?);
         Ok(Move { source, destination, from, to, count: 1, is_exact: false, keeps_order: false })
     }
@@ -147,7 +148,8 @@ impl<'a> Move<'a> {
             .declare(self.destination, || [Change::List(ListEdit::Push(self.to, elements.len()))]);
         // Pushing first keeps a single list, and its expiry, in existence. The popped elements are then at the other
         // end, or directly after the pushed ones.
-        let (limits, count) = (limits(cx), elements.len());
+        let limits = limits(cx);
+        let count = elements.len();
         let is_in_place = self.source == self.destination && self.from == self.to;
         cx.keys.edit_or_create::<List, ()>(self.destination, |list| {
             if is_in_place {
@@ -208,7 +210,8 @@ fn lmovem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn blmovem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (request, timeout) = (Move::parse(args)?, wait_time(args.bytes()?, cx.now)?);
+    let request = Move::parse(args)?;
+    let timeout = wait_time(args.bytes()?, cx.now)?;
     if !request.with_options(args)?.run(cx)? {
         wait(cx, args.request(), (Kind::List, &[request.source]), timeout, TimeoutReply::NullArray);
     }

@@ -82,7 +82,8 @@ fn size(args: &mut Args<'_>, error: &str) -> Result<usize, CommandError> {
 }
 
 fn lpos(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, element) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let element = args.bytes()?;
     let options = Options::parse(args)?;
     let list = cx.keys.read::<List>(key)?;
     let indexes = list.map_or_else(Vec::new, |list| find(list, element, &options));
@@ -107,7 +108,9 @@ fn find(list: ListRef<'_>, element: &[u8], options: &Options) -> Vec<usize> {
         Some(requested) => requested,
     };
     let Some(last) = list.len().checked_sub(1) else { return Vec::new() };
-    let (mut indexes, mut compared, mut matches) = (Vec::new(), 0, 0);
+    let mut indexes = Vec::new();
+    let mut compared = 0;
+    let mut matches = 0;
     let visit = |item: structures::Item<'_>| {
         if item.is(element) {
             matches += 1;

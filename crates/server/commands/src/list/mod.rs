@@ -113,7 +113,8 @@ fn write_from(reply: &mut Writer<'_>, list: ListRef<'_>, end: End, requested: us
     if requested == 0 || list.is_empty() {
         return;
     }
-    let (mut digits, mut left) = (itoa::Buffer::new(), requested);
+    let mut digits = itoa::Buffer::new();
+    let mut left = requested;
     let visit = |item: structures::Item<'_>| {
         reply.bulk(item.bytes(&mut digits));
         left -= 1;

@@ -41,7 +41,8 @@ pub const RPOP: Command = Command {
 };
 
 fn pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
-    let (key, requested) = (args.key()?, args.next());
+    let key = args.key()?;
+    let requested = args.next();
     if args.left() > 0 {
         return Err(CommandError::Arity(cx.command.full_name.clone()));
     }

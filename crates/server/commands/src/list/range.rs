@@ -42,7 +42,9 @@ pub const LTRIM: Command = Command {
 };
 
 fn lrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, start, stop) = (args.key()?, args.integer()?, args.integer()?);
+    let key = args.key()?;
+    let start = args.integer()?;
+    let stop = args.integer()?;
     let mut list = cx.keys.read::<List>(key)?;
     let range = span(start, stop, list.map_or(0, ListRef::len));
     if is_long_read(range.len()) {
@@ -51,7 +53,8 @@ fn lrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     cx.reply.array(range.len());
     if let Some(list) = list.filter(|_| !range.is_empty()) {
-        let (mut digits, mut left) = (itoa::Buffer::new(), range.len());
+        let mut digits = itoa::Buffer::new();
+        let mut left = range.len();
         list.walk(range.start, |item| {
             cx.reply.bulk(item.bytes(&mut digits));
             left -= 1;
@@ -62,7 +65,9 @@ fn lrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn ltrim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, start, stop) = (args.key()?, args.integer()?, args.integer()?);
+    let key = args.key()?;
+    let start = args.integer()?;
+    let stop = args.integer()?;
     let Some(len) = cx.keys.peek_at::<List>(key)?.map(ListRef::len) else {
         cx.reply.ok();
         return Ok(());

@@ -66,9 +66,8 @@ fn send(cx: &mut Context<'_>, args: &mut Args<'_>, is_sharded: bool) -> CommandR
     }
     let receivers = count(cx.effects.publish_message(cx.node, message));
     if !is_sharded && cx.spans_shards() && cx.may_block() {
-        let (request, add) = (args.request(), |sum: i64, reply: Value| {
-            sum.saturating_add(reply.as_integer().unwrap_or(0))
-        });
+        let request = args.request();
+        let add = |sum: i64, reply: Value| sum.saturating_add(reply.as_integer().unwrap_or(0));
         cx.gather(
             request,
             (Reach::OtherNodes, &[request.argument(0), message.channel, b""]),

@@ -51,8 +51,8 @@ mod tests {
     #[test]
     fn an_extension_lifts_the_fence() {
         let mut server = Server::new();
-        let (node, in_ms) =
-            (server.node(), |ms: u64| format!("extendlease {}", clock::unix().0 + ms));
+        let node = server.node();
+        let in_ms = |ms: u64| format!("extendlease {}", clock::unix().0 + ms);
         server.check(&in_ms(1), "-ERR EXTENDLEASE requires fence-isolated-primary yes\r\n");
         node.settings().fence_isolated_primary.set(true);
         node.attach_fence();

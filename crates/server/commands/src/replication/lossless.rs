@@ -275,9 +275,11 @@ fn shard(cx: &mut Context<'_>, _: &mut Args<'_>) -> CommandResult {
 }
 
 fn acquire(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (target, name, source) = (id(args)?, id(args)?, id(args)?);
-    let (sequence, concluded_below) =
-        (args.integer()?.unsigned_abs() % (1 << 62), args.integer()?.unsigned_abs());
+    let target = id(args)?;
+    let name = id(args)?;
+    let source = id(args)?;
+    let sequence = args.integer()?.unsigned_abs() % (1 << 62);
+    let concluded_below = args.integer()?.unsigned_abs();
     if ledger_id(cx)? != target {
         return Err(CommandError::text("ERR This node is not the target of the migration"));
     }

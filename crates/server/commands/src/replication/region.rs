@@ -162,7 +162,8 @@ fn submit(cx: &mut Context<'_>, args: &Args<'_>, request: PeeringRequest) -> Com
 }
 
 fn status(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    let (status, name) = (service(cx)?.status(), cx.node.settings().region_name.get());
+    let status = service(cx)?.status();
+    let name = cx.node.settings().region_name.get();
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     let reply = &mut cx.reply;
     reply.map(5);
@@ -183,7 +184,8 @@ fn status(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
             reply.bulk(field);
             reply.bulk(text);
         }
-        let (lag, pending) = (number(peer.lag_ms), number(peer.pending));
+        let lag = number(peer.lag_ms);
+        let pending = number(peer.pending);
         let last_io = peer.last_io_s.map_or(-1, number);
         for (field, value) in [("lag-ms", lag), ("pending", pending), ("last-io-seconds", last_io)]
         {

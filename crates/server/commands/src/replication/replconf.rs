@@ -42,7 +42,8 @@ fn replconf(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let mut options = Vec::new();
     while let Some(name) = args.next() {
-        let (name, value) = (name.to_ascii_lowercase(), args.bytes()?);
+        let name = name.to_ascii_lowercase();
+        let value = args.bytes()?;
         // Acknowledgements are valid only on replication links; from a client they get no reply.
         if matches!(&name[..], b"ack" | b"getack") {
             return Ok(());

@@ -62,7 +62,8 @@ fn replicaof(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cx.node.role().pause().is_failing_over() {
         return Err(CommandError::text("ERR REPLICAOF not allowed while failing over."));
     }
-    let (host, port) = (args.bytes()?, args.bytes()?);
+    let host = args.bytes()?;
+    let port = args.bytes()?;
     let primary = if host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
         None
     } else {

@@ -166,12 +166,14 @@ fn promote(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn enroll(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (least, state) = (generation(args)?, cx.node.role().standby().state());
+    let least = generation(args)?;
+    let state = cx.node.role().standby().state();
     if state.is_passive { reply_state(cx) } else { change(cx, state.promoted(least)) }
 }
 
 fn fence(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (generation, group) = (generation(args)?, RunId::parse(args.bytes()?));
+    let generation = generation(args)?;
+    let group = RunId::parse(args.bytes()?);
     // The address may belong to another shard, or to an unrelated server by now.
     if group != Some(cx.node.role().identity().group) {
         return reply_state(cx);

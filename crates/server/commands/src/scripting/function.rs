@@ -218,7 +218,8 @@ fn flush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 fn list(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     cx.node.hold_replies(&cx.session.info);
-    let (mut pattern, mut with_code) = (None, false);
+    let mut pattern = None;
+    let mut with_code = false;
     while args.left() > 0 {
         if !with_code && args.take_token("WITHCODE") {
             with_code = true;
@@ -269,7 +270,8 @@ fn load(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         let word = String::from_utf8_lossy(args.bytes()?);
         return Err(CommandError::Text(format!("ERR Unknown option given: {word}")));
     }
-    let (functions, code) = (cx.node.scripts().functions(), args.bytes()?);
+    let functions = cx.node.scripts().functions();
+    let code = args.bytes()?;
     let is_repeated = is_shared_by_shards(cx) && functions.libraries().contains_code(code);
     let name = functions.load(code, replace || is_repeated)?;
     if is_repeated {
@@ -324,7 +326,8 @@ fn stats(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
     }
     let functions = cx.node.scripts().functions();
     let number = |count| i64::try_from(count).unwrap_or(i64::MAX);
-    let (libraries, functions) = (number(functions.libraries().len()), number(functions.count()));
+    let libraries = number(functions.libraries().len());
+    let functions = number(functions.count());
     let reply = &mut cx.reply;
     reply.map(2);
     reply.bulk("running_script");

@@ -86,7 +86,8 @@ fn other_commands_run_and_reserved_keys_are_busy() {
 /// Sentinels must not have to wait for a client to kill the script.
 #[test]
 fn a_role_change_kills_a_read_only_script() {
-    let (mut server, started) = (Server::new(), base::clock::monotonic());
+    let mut server = Server::new();
+    let started = base::clock::monotonic();
     let session = begin(&mut server, &["eval", "while true do end", "0"]);
     server.line("multi");
     server.line("replicaof 127.0.0.1 1");

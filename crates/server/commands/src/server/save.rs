@@ -112,7 +112,8 @@ fn save(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     if let Some(node) = cx.node.shared().filter(|node| node.role().is_voter() && cx.may_block()) {
         let waiter = cx.answer_later(args.request());
-        let (saver, client) = (Arc::clone(&node), Arc::clone(&waiter));
+        let saver = Arc::clone(&node);
+        let client = Arc::clone(&waiter);
         let report = move |result| reply_to_save(&saver, client, result);
         if let Err(refusal) = save_once_committed(&node, exclusive, report) {
             reply_to_save(&node, waiter, Err(SaveFailure::Refused(refusal)));

@@ -42,7 +42,8 @@ pub const SHUTDOWN: Command = Command {
 
 fn shutdown(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let mut request = ShutdownRequest::default();
-    let (mut abort, mut options) = (false, 0);
+    let mut abort = false;
+    let mut options = 0;
     while let Some(option) = args.next() {
         options += 1;
         match option.to_ascii_lowercase().as_slice() {

@@ -144,7 +144,8 @@ impl Members {
             Some(SetRef::Ints(ints)) => return Members::Integers(ints.iter().collect()),
             Some(set) => set,
         };
-        let (mut bytes, mut ranges) = (Vec::new(), Vec::with_capacity(set.len()));
+        let mut bytes = Vec::new();
+        let mut ranges = Vec::with_capacity(set.len());
         let mut digits = itoa::Buffer::new();
         for member in set.iter() {
             let start = bytes.len();
@@ -228,7 +229,8 @@ pub(super) fn diff_len(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<usize, Co
 fn union(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Set, CommandError> {
     let mut all = Set::default();
     let mut digits = itoa::Buffer::new();
-    let (limits, mut seen) = (limits(cx), HashSet::new());
+    let limits = limits(cx);
+    let mut seen = HashSet::new();
     let mut steps = 0;
     for &key in keys {
         steps += cx.keys.read::<Set>(key)?.map_or(0, SetRef::len);
@@ -252,7 +254,8 @@ fn diff(cx: &mut Context<'_>, keys: &[&[u8]]) -> Result<Members, CommandError> {
     if is_long_read(cx.keys.read::<Set>(first)?.map_or(0, SetRef::len)) {
         cx.unlock_for_long_read(keys);
     }
-    let (mut left, mut seen) = (Members::of(cx.keys.peek_at::<Set>(first)?), HashSet::new());
+    let mut left = Members::of(cx.keys.peek_at::<Set>(first)?);
+    let mut seen = HashSet::new();
     for &key in others {
         if let Some(set) = cx.keys.read::<Set>(key)?.filter(|_| seen.insert(key)) {
             left.retain(set, false);
@@ -279,7 +282,8 @@ fn store(
     operation: Operation<Set>,
     event: Event,
 ) -> CommandResult {
-    let (words, key) = (args.request().arguments(), args.key()?);
+    let words = args.request().arguments();
+    let key = args.key()?;
     let set = operation(cx, words.get(2..).unwrap_or_default())?;
     let len = values::Collection::as_ref(&set).len();
     if len == 0 {

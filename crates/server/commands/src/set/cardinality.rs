@@ -53,14 +53,16 @@ fn parse_keys<'a>(args: &mut Args<'a>) -> Result<Keys<'a>, CommandError> {
 }
 
 fn sdiffcard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (keys, limit) = (parse_keys(args)?, limit(args)?);
+    let keys = parse_keys(args)?;
+    let limit = limit(args)?;
     let found = super::algebra::diff_len(cx, &keys)?;
     cx.reply.integer(count(found.min(limit)));
     Ok(())
 }
 
 fn sunioncard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (mut keys, mut limit) = (parse_keys(args)?, usize::MAX);
+    let mut keys = parse_keys(args)?;
+    let mut limit = usize::MAX;
     while args.left() > 0 {
         if !args.take_token("APPROX") {
             limit = limit_value(args)?;

@@ -148,7 +148,8 @@ pub const SMOVE: Command = Command {
 };
 
 fn sadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, limits) = (args.key()?, limits(cx));
+    let key = args.key()?;
+    let limits = limits(cx);
     let set = cx.keys.peek_at::<Set>(key)?;
     let has_new = set.is_none_or(|set| args.arguments().any(|member| !set.contains(member)));
     cx.keys.declare(key, || {
@@ -193,7 +194,8 @@ fn scard(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn sismember(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, member) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let member = args.bytes()?;
     let found = cx.keys.read::<Set>(key)?.is_some_and(|set| set.contains(member));
     cx.reply.integer(i64::from(found));
     Ok(())
@@ -225,7 +227,9 @@ fn smembers(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn smove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (source, destination, member) = (args.key()?, args.key()?, args.bytes()?);
+    let source = args.key()?;
+    let destination = args.key()?;
+    let member = args.bytes()?;
     let limits = limits(cx);
     let Some(found) = cx.keys.peek_at::<Set>(source)?.map(|set| set.contains(member)) else {
         cx.reply.integer(0);

@@ -32,7 +32,8 @@ pub const SSCAN: Command = Command {
 };
 
 fn sscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, cursor) = (args.key()?, cursor(args)?);
+    let key = args.key()?;
+    let cursor = cursor(args)?;
     let Some(set) = cx.keys.read::<Set>(key)? else {
         nothing_scanned(cx);
         return Ok(());
@@ -40,7 +41,8 @@ fn sscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let scan = Scan::parse(args, None)?;
     let mut digits = itoa::Buffer::new();
     scan.run(&mut cx.reply, cursor, |cursor, out| {
-        let (mut examined, mut written) = (0, 0);
+        let mut examined = 0;
+        let mut written = 0;
         let next = set.scan(cursor, |member| {
             examined += 1;
             let member = member.bytes(&mut digits);

@@ -155,7 +155,9 @@ pub(crate) fn add(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn increment(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, by, member) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let by = args.bytes()?;
+    let member = args.bytes()?;
     let by = parse_double(by).ok_or(CommandError::NotFloat)?;
     let options = Options { increments: true, ..Options::default() };
     let outcome = put(cx, key, options, &[(by, member)])?;
@@ -231,7 +233,8 @@ fn declare(
     options: Options,
     pairs: &[(f64, &[u8])],
 ) -> CommandResult {
-    let (set, mut changes) = (cx.keys.peek_at::<SortedSet>(key)?, Vec::new());
+    let set = cx.keys.peek_at::<SortedSet>(key)?;
+    let mut changes = Vec::new();
     for &(given, member) in pairs {
         if options.new_score(set.and_then(|set| set.score(member)), given)?.is_some() {
             let element = Element::Member(Kind::SortedSet, member);

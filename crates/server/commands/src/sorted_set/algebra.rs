@@ -282,7 +282,9 @@ impl<'a> Query<'a> {
             let key = args.key()?;
             sources.push((key, 1.0, size_of(cx, key)?));
         }
-        let (aggregate, with_scores, limit) = (Aggregate::Sum, false, None);
+        let aggregate = Aggregate::Sum;
+        let with_scores = false;
+        let limit = None;
         let mut query = Query { sources, aggregate, with_scores, limit };
         let weighs = operation != Operation::Diff && !counts;
         while args.left() > 0 {

@@ -114,7 +114,8 @@ impl<'a> MemberRange<'a> {
 fn resolve_ranks(start: i64, stop: i64, len: usize, reversed: bool) -> Range<usize> {
     let total = i64::try_from(len).unwrap_or(i64::MAX);
     let from_end = |rank: i64| if rank < 0 { rank.saturating_add(total) } else { rank };
-    let (start, stop) = (from_end(start).max(0), from_end(stop).min(total - 1));
+    let start = from_end(start).max(0);
+    let stop = from_end(stop).min(total - 1);
     let (Ok(start), Ok(stop)) = (usize::try_from(start), usize::try_from(stop)) else {
         return 0..0;
     };
@@ -190,7 +191,8 @@ mod tests {
     #[test]
     fn scores_are_read_as_redis_does() {
         let zeros = "0".repeat(400);
-        let (large, small) = (format!("1{zeros}"), format!("0.{zeros}1"));
+        let large = format!("1{zeros}");
+        let small = format!("0.{zeros}1");
         for (word, expected) in [
             ("1e400", Some(2)),
             ("-1e400", Some(0)),

@@ -47,7 +47,8 @@ pub const ZSCORE: Command = Command {
         ..CommandSpec::EMPTY
     },
     run: |cx, args| {
-        let (key, member) = (args.key()?, args.bytes()?);
+        let key = args.key()?;
+        let member = args.bytes()?;
         let score = cx.keys.read::<SortedSet>(key)?.and_then(|set| set.score(member));
         write_score(cx, score);
         Ok(())
@@ -152,7 +153,8 @@ fn zmscore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn rank(cx: &mut Context<'_>, args: &mut Args<'_>, from_highest: bool) -> CommandResult {
-    let (key, member) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let member = args.bytes()?;
     if args.left() > 1 {
         return Err(CommandError::Arity(cx.command.full_name.clone()));
     }

@@ -149,7 +149,8 @@ impl End {
 
     /// Returns the ranks of the `count` members at this end.
     fn ranks(self, set: SortedSetRef<'_>, count: usize) -> Range<usize> {
-        let (len, count) = (set.len(), count.min(set.len()));
+        let len = set.len();
+        let count = count.min(set.len());
         match self {
             End::Min => 0..count,
             End::Max => len - count..len,
@@ -186,7 +187,8 @@ fn take(
 }
 
 fn pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
-    let (key, word) = (args.key()?, args.next());
+    let key = args.key()?;
+    let word = args.next();
     args.end()?;
     let number = |word| parse_i64(word).and_then(|number| usize::try_from(number).ok());
     let requested = word.map(|word| number(word).ok_or(CommandError::NotPositive)).transpose()?;

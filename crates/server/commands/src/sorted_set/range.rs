@@ -179,7 +179,9 @@ pub const ZLEXCOUNT: Command = Command {
 };
 
 fn count_between(cx: &mut Context<'_>, args: &mut Args<'_>, by: RangeBy) -> CommandResult {
-    let (key, min, max) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let min = args.bytes()?;
+    let max = args.bytes()?;
     let between = MemberRange::parse(by, min, max)?;
     let found = cx.keys.read::<SortedSet>(key)?.map_or(0, |set| between.ranks(set, false).len());
     cx.reply.integer(count(found));
@@ -203,9 +205,12 @@ impl<'a> Query<'a> {
         fixed: Option<(RangeBy, bool)>,
         stores: bool,
     ) -> Result<Query<'a>, CommandError> {
-        let (first, second) = (args.bytes()?, args.bytes()?);
+        let first = args.bytes()?;
+        let second = args.bytes()?;
         let (mut by, mut reversed) = fixed.map_or((None, false), |(by, rev)| (Some(by), rev));
-        let (mut offset, mut count, mut with_scores) = (0, -1, false);
+        let mut offset = 0;
+        let mut count = -1;
+        let mut with_scores = false;
         while args.left() > 0 {
             if !stores && args.take_token("WITHSCORES") {
                 with_scores = true;
@@ -275,7 +280,8 @@ fn range(
 }
 
 fn store(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (destination, source) = (args.key()?, args.key()?);
+    let destination = args.key()?;
+    let source = args.key()?;
     let query = Query::parse(args, None, true)?;
     if let Some(set) = cx.keys.read::<SortedSet>(source)? {
         // The list of members, and the result that is built from it.

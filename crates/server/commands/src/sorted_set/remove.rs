@@ -52,7 +52,9 @@ pub const ZREMRANGEBYLEX: Command = Command {
 };
 
 fn remove(cx: &mut Context<'_>, args: &mut Args<'_>, by: RangeBy, event: Event) -> CommandResult {
-    let (key, min, max) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let min = args.bytes()?;
+    let max = args.bytes()?;
     let between = MemberRange::parse(by, min, max)?;
     let ranks = cx.keys.peek_at::<SortedSet>(key)?.map(|set| between.ranks(set, false));
     let ranks = ranks.unwrap_or(0..0);

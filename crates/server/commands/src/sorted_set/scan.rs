@@ -33,14 +33,16 @@ pub const ZSCAN: Command = Command {
 };
 
 fn zscan(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, cursor) = (args.key()?, cursor(args)?);
+    let key = args.key()?;
+    let cursor = cursor(args)?;
     let Some(set) = cx.keys.read::<SortedSet>(key)? else {
         nothing_scanned(cx);
         return Ok(());
     };
     let scan = Scan::parse(args, Some("NOSCORES"))?;
     scan.run(&mut cx.reply, cursor, |cursor, out| {
-        let (mut examined, mut written) = (0, 0);
+        let mut examined = 0;
+        let mut written = 0;
         let next = set.scan(cursor, |member, score| {
             examined += 1;
             if scan.wants(member) {

@@ -127,10 +127,12 @@ pub(super) fn describe(reply: &mut Writer<'_>, stream: &Stream, default: Window,
 }
 
 fn xcfgset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, default) = (args.key()?, default_window(cx));
+    let key = args.key()?;
+    let default = default_window(cx);
     let stream = cx.keys.peek_at::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let before = stream.producers.as_ref().map(|state| state.window());
-    let (mut duration_s, mut messages_max) = (None, None);
+    let mut duration_s = None;
+    let mut messages_max = None;
     while args.left() > 0 {
         let has_value = args.left() >= 2;
         let (value, name, max, unit) = if has_value && args.take_token("IDMP-DURATION") {
@@ -170,8 +172,12 @@ fn xcfgset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn xidmprecord(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, producer, message) = (args.key()?, args.bytes()?, args.bytes()?);
-    let (id, window, now_ms) = (ids::strict(args.bytes()?, 0)?, default_window(cx), cx.now.0);
+    let key = args.key()?;
+    let producer = args.bytes()?;
+    let message = args.bytes()?;
+    let id = ids::strict(args.bytes()?, 0)?;
+    let window = default_window(cx);
+    let now_ms = cx.now.0;
     let stream = cx.keys.peek_at::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     if producer.is_empty() {
         return Err(CommandError::text("ERR producer ID must be non-empty"));

@@ -21,7 +21,8 @@ impl GroupLog<'_> {
         pending: &Pending,
         last_id: StreamId,
     ) {
-        let (mut at, mut count) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut at = itoa::Buffer::new();
+        let mut count = itoa::Buffer::new();
         let ids: Vec<Vec<u8>> = ids.iter().map(|id| id.to_bytes()).collect();
         let mut words: Vec<&[u8]> = vec![b"XCLAIM", self.key, self.group, &pending.consumer, b"0"];
         words.extend(ids.iter().map(Vec::as_slice));

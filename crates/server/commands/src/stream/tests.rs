@@ -108,11 +108,9 @@ fn trims_are_parsed_as_redis_does() {
 #[test]
 fn ranges() {
     let mut server = with_stream();
-    let (first, second, third) = (
-        "*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n",
-        "*2\r\n$3\r\n1-2\r\n*2\r\n$1\r\na\r\n$1\r\n2\r\n",
-        "*2\r\n$3\r\n2-0\r\n*2\r\n$1\r\nb\r\n$1\r\n3\r\n",
-    );
+    let first = "*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\na\r\n$1\r\n1\r\n";
+    let second = "*2\r\n$3\r\n1-2\r\n*2\r\n$1\r\na\r\n$1\r\n2\r\n";
+    let third = "*2\r\n$3\r\n2-0\r\n*2\r\n$1\r\nb\r\n$1\r\n3\r\n";
     check_all(
         &mut server,
         &[

@@ -25,7 +25,8 @@ pub const XACK: Command = Command {
 };
 
 fn xack(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let group = cx.keys.read::<Stream>(key)?.and_then(|stream| stream.group(name));
     let Some(group) = group else {
         cx.reply.integer(0);

@@ -100,7 +100,8 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let derived = options.sender.filter(|one| one.message.is_none()).map(|_| message_name(fields));
     let derived = derived.unwrap_or_default();
     let sent = options.sender.map(|one| (one.producer, one.message.unwrap_or(&derived)));
-    let (now_ms, window) = (cx.now.0, default_window(cx));
+    let now_ms = cx.now.0;
+    let window = default_window(cx);
     let stream = cx.keys.peek_at::<Stream>(key)?;
     let last_id = stream.map(|stream| stream.last_id);
     let may_repeat = sent.filter(|_| requested == RequestedId::Any);
@@ -119,7 +120,8 @@ fn xadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Ok(());
     }
     let id = next_id(cx, requested, last_id.unwrap_or_default())?;
-    let (limits, db) = (super::limits(cx), cx.keys.db);
+    let limits = super::limits(cx);
+    let db = cx.keys.db;
     let approximate = options.trimming.is_some_and(|one| one.trim.approximate);
     let text = id.to_bytes();
     let mut rewritten: SmallVec<[Cow<'_, [u8]>; 8]> = SmallVec::new();

@@ -104,7 +104,9 @@ impl Options {
 }
 
 fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let consumer = args.bytes()?;
     cx.keys.find_metadata(key, true);
     let options = Options::parse(args)?;
     let now_ms = cx.now.0;
@@ -119,7 +121,8 @@ fn xautoclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     ))?;
     cx.effects.log_nothing();
     let (mut claimed, next) = options.choose(stream, name, now_ms);
-    let (last_id, known) = (group.last_id, group.consumer(consumer));
+    let last_id = group.last_id;
+    let known = group.consumer(consumer);
     if let Some(known) = known {
         known.set_seen_at(now_ms);
     }

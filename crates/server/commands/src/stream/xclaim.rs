@@ -209,7 +209,9 @@ impl ClaimResult<'_> {
 }
 
 fn xclaim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let consumer = args.bytes()?;
     let now_ms = cx.now.0;
     let group = cx.keys.read::<Stream>(key)?.and_then(|stream| stream.group(name));
     group.ok_or_else(|| super::no_group(key, name))?;

@@ -192,7 +192,8 @@ fn xdelex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn xackdel(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let group = cx.keys.read::<Stream>(key)?.and_then(|stream| stream.group(name));
     let (condition, ids) = parse(args)?;
     if group.is_none() {

@@ -164,7 +164,9 @@ fn group<'a>(
 }
 
 fn create(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, word) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let word = args.bytes()?;
     let options = Options::parse(args, true)?;
     let found = match cx.keys.peek_at::<Stream>(key)? {
         None if options.make_stream => None,
@@ -191,7 +193,9 @@ fn create(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn setid(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, word) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let word = args.bytes()?;
     let options = Options::parse(args, false)?;
     group(cx, key, name)?;
     let id = match word {
@@ -215,7 +219,8 @@ fn setid(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn destroy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     if stream(cx, key)?.group(name).is_none() {
         cx.reply.integer(0);
         return Ok(());
@@ -228,7 +233,9 @@ fn destroy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn create_consumer(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let consumer = args.bytes()?;
     if group(cx, key, name)?.consumer(consumer).is_some() {
         cx.reply.integer(0);
         return Ok(());
@@ -244,7 +251,9 @@ fn create_consumer(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn delete_consumer(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name, consumer) = (args.key()?, args.bytes()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
+    let consumer = args.bytes()?;
     if group(cx, key, name)?.consumer(consumer).is_none() {
         cx.reply.integer(0);
         return Ok(());

@@ -102,7 +102,8 @@ fn stream(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > 0 {
         return Err(subcommand_arity_error(args));
     }
-    let (window, now_ms) = (super::idempotence::default_window(cx), cx.now.0);
+    let window = super::idempotence::default_window(cx);
+    let now_ms = cx.now.0;
     let is_region = cx.node.settings().is_active_active();
     let stream = cx.keys.peek_at::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let reply = &mut cx.reply;
@@ -228,10 +229,12 @@ fn groups(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn consumers(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let stream = cx.keys.read::<Stream>(key)?.ok_or(CommandError::NoSuchKey)?;
     let group = stream.group(name).ok_or_else(|| no_group_of_key(key, name))?;
-    let (reply, now_ms) = (&mut cx.reply, cx.now.0);
+    let reply = &mut cx.reply;
+    let now_ms = cx.now.0;
     reply.array(group.consumers().len());
     for (name, consumer) in group.consumers() {
         reply.map(4);

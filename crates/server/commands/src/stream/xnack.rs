@@ -68,7 +68,8 @@ impl Options {
         let mode = modes.into_iter().find_map(|(word, mode)| args.take_token(word).then_some(mode));
         let mut deliveries =
             mode.ok_or_else(|| CommandError::text("ERR mode must be SILENT, FAIL, or FATAL"))?;
-        let (mut words, mut force) = (Vec::new(), false);
+        let mut words = Vec::new();
+        let mut force = false;
         while args.left() > 0 {
             let has_value = args.left() >= 2;
             if has_value && args.take_token("IDS") {
@@ -100,7 +101,8 @@ impl Options {
 }
 
 fn xnack(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let stream = cx.keys.peek_at::<Stream>(key)?;
     let Some((stream, group)) = stream.and_then(|one| Some((one, one.group(name)?))) else {
         return Err(super::no_group(key, name));

@@ -76,7 +76,8 @@ impl<'a> Filter<'a> {
 }
 
 fn xpending(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, name) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let name = args.bytes()?;
     let filter = Filter::parse(args)?;
     let stream = cx.keys.read::<Stream>(key)?;
     let group = stream.and_then(|stream| stream.group(name));

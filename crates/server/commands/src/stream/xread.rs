@@ -114,8 +114,12 @@ impl<'a> ReadRequest<'a> {
         cx: &Context<'_>,
         of_group: bool,
     ) -> Result<ReadRequest<'a>, CommandError> {
-        let (keys, ids, group) = (Vec::new(), Vec::new(), None);
-        let (no_ack, claim_ms, block_for) = (false, None, Block::No);
+        let keys = Vec::new();
+        let ids = Vec::new();
+        let group = None;
+        let no_ack = false;
+        let claim_ms = None;
+        let block_for = Block::No;
         let mut read_request = ReadRequest {
             count: 0,
             budget: Budget::default(),
@@ -277,7 +281,8 @@ fn after(stream: Option<&Stream>, word: &[u8]) -> Result<StreamId, CommandError>
 
 fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let read_request = ReadRequest::parse(args, cx, false)?;
-    let (mut after_ids, mut ready) = (Vec::with_capacity(read_request.keys.len()), Vec::new());
+    let mut after_ids = Vec::with_capacity(read_request.keys.len());
+    let mut ready = Vec::new();
     for (&key, word) in read_request.keys.iter().zip(&read_request.ids) {
         let stream = cx.keys.read::<Stream>(key)?;
         let id = after(stream, word)?;
@@ -291,7 +296,9 @@ fn xread(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         read_request.wait(cx, args, &ids, None);
         return Ok(());
     }
-    let (header, mut written, mut budget) = (cx.reply.deferred(), 0, read_request.budget);
+    let header = cx.reply.deferred();
+    let mut written = 0;
+    let mut budget = read_request.budget;
     for (key, id) in ready {
         if budget.is_exhausted() {
             break;

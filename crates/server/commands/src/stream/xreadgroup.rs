@@ -114,7 +114,8 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let read_request = ReadRequest::parse(args, cx, true)?;
     let missing = || CommandError::text("ERR Missing GROUP option for XREADGROUP");
     let (group, consumer) = read_request.group.ok_or_else(missing)?;
-    let (mut reads, mut bytes) = (Vec::with_capacity(read_request.keys.len()), 0);
+    let mut reads = Vec::with_capacity(read_request.keys.len());
+    let mut bytes = 0;
     for (&key, word) in read_request.keys.iter().zip(&read_request.ids) {
         let stream = cx.keys.read::<Stream>(key)?;
         if stream.is_none_or(|stream| stream.group(group).is_none()) {
@@ -135,8 +136,10 @@ fn xreadgroup(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     // A delivery cannot be undone if its reply turns out to be too large. The reply buffer is copied as it grows.
     cx.budget.reserve_if_large(bytes)?;
     cx.effects.log_nothing();
-    let (header, db) = (cx.reply.deferred(), cx.keys.db);
-    let (mut written, mut again_in) = (0, None);
+    let header = cx.reply.deferred();
+    let db = cx.keys.db;
+    let mut written = 0;
+    let mut again_in = None;
     let mut budget = read_request.budget;
     for (key, selection) in reads {
         if budget.is_exhausted() {

@@ -32,8 +32,10 @@ pub const XSETID: Command = Command {
 };
 
 fn xsetid(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, id) = (args.key()?, ids::strict(args.bytes()?, 0)?);
-    let (mut added, mut max_deleted) = (None, StreamId::MIN);
+    let key = args.key()?;
+    let id = ids::strict(args.bytes()?, 0)?;
+    let mut added = None;
+    let mut max_deleted = StreamId::MIN;
     while args.left() > 0 {
         if args.left() >= 2 && args.take_token("ENTRIESADDED") {
             let negative = || CommandError::text("ERR entries_added must be positive");

@@ -23,7 +23,8 @@ pub const APPEND: Command = Command {
 };
 
 fn append(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, tail) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let tail = args.bytes()?;
     cx.reserve_append(key, tail.len())?;
     let len = cx.keys.write_string(key)?.append(tail)?;
     cx.effects.changed(cx.keys.db, key, Event::Append);

@@ -69,7 +69,8 @@ fn delex(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn delifeq(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, value) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let value = args.bytes()?;
     delete_if(cx, key, Some(Comparison::Equal(value)))
 }
 

@@ -45,7 +45,8 @@ pub const GETDEL: Command = Command {
 };
 
 fn getset(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, value) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let value = args.bytes()?;
     reply_with_string(cx, key)?;
     cx.put_argument(key, value, None);
     cx.effects.changed(cx.keys.db, key, Event::Set);

@@ -47,7 +47,8 @@ pub const INCRBY: Command = Command {
         ..INCR.spec
     },
     run: |cx, args| {
-        let (key, by) = (args.key()?, args.integer()?);
+        let key = args.key()?;
+        let by = args.integer()?;
         add(cx, key, by)
     },
     subcommands: &[],
@@ -62,7 +63,8 @@ pub const DECRBY: Command = Command {
         ..INCR.spec
     },
     run: |cx, args| {
-        let (key, by) = (args.key()?, args.integer()?);
+        let key = args.key()?;
+        let by = args.integer()?;
         let by =
             by.checked_neg().ok_or_else(|| CommandError::text("ERR decrement would overflow"))?;
         add(cx, key, by)
@@ -101,7 +103,8 @@ fn add(cx: &mut Context<'_>, key: &[u8], by: i64) -> CommandResult {
 }
 
 fn add_float(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, by) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let by = args.bytes()?;
     let before = cx.keys.peek_string(key)?;
     let mut digits = itoa::Buffer::new();
     let number = before.as_ref().map_or(&b"0"[..], |text| text.bytes(&mut digits));

@@ -168,7 +168,8 @@ fn finite(number: LongDouble, error: &str) -> Result<LongDouble, CommandError> {
 }
 
 fn increx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, options) = (args.key()?, Options::parse(args)?);
+    let key = args.key()?;
+    let options = Options::parse(args)?;
     match options.increment.unwrap_or(Increment::Integer(1)) {
         Increment::Integer(by) => add_integer(cx, key, by, &options),
         Increment::Float(by) => add_float(cx, key, by, &options),

@@ -61,7 +61,8 @@ fn parse<'a>(args: &mut Args<'a>) -> Result<Request<'a>, CommandError> {
     for _ in 0..count {
         pairs.push((args.key()?, args.bytes()?));
     }
-    let (mut must_exist, mut expiries) = (None, Expiries::default());
+    let mut must_exist = None;
+    let mut expiries = Expiries::default();
     while args.left() > 0 {
         if must_exist != Some(true) && args.take_token("NX") {
             must_exist = Some(false);

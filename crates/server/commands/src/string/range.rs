@@ -57,7 +57,9 @@ pub const SETRANGE: Command = Command {
 };
 
 fn getrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, start, end) = (args.key()?, args.integer()?, args.integer()?);
+    let key = args.key()?;
+    let start = args.integer()?;
+    let end = args.integer()?;
     let text = cx.keys.string(key)?;
     let mut digits = itoa::Buffer::new();
     let bytes = text.as_ref().map_or(&b""[..], |text| text.bytes(&mut digits));
@@ -66,7 +68,9 @@ fn getrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn setrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, offset, piece) = (args.key()?, args.integer()?, args.bytes()?);
+    let key = args.key()?;
+    let offset = args.integer()?;
+    let piece = args.bytes()?;
     let offset = usize::try_from(offset).map_err(|_| CommandError::OffsetOutOfRange)?;
     let before = cx.keys.peek_string(key)?.map_or(0, |text| count(text.len()));
     if piece.is_empty() {

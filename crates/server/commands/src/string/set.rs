@@ -164,7 +164,8 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     fn parse(args: &mut Args<'a>) -> Result<Options<'a>, CommandError> {
-        let (mut options, mut expiries) = (Options::default(), Expiries::default());
+        let mut options = Options::default();
+        let mut expiries = Expiries::default();
         while args.left() > 0 {
             if args.take_token("GET") {
                 options.get = true;
@@ -207,7 +208,8 @@ impl<'a> Options<'a> {
 }
 
 fn set(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, value) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let value = args.bytes()?;
     if args.left() > 0 {
         return set_with_options(cx, args, key, value);
     }

@@ -55,7 +55,9 @@ pub const SETNX: Command = Command {
 };
 
 fn set_expiring(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> CommandResult {
-    let (key, number, value) = (args.key()?, args.integer()?, args.bytes()?);
+    let key = args.key()?;
+    let number = args.integer()?;
+    let value = args.bytes()?;
     let at = form.positive(number, cx.now, cx.command.command.spec.name)?;
     cx.put_argument(key, value, Some(at));
     cx.effects.changed(cx.keys.db, key, Event::Set);
@@ -66,7 +68,8 @@ fn set_expiring(cx: &mut Context<'_>, args: &mut Args<'_>, form: Form) -> Comman
 }
 
 fn setnx(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, value) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let value = args.bytes()?;
     let absent = cx.keys.peek_metadata(key).is_none();
     if absent {
         cx.put_argument(key, value, None);

@@ -57,7 +57,8 @@ fn watch(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if cx.session.queue.is_some() {
         return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
     }
-    let (db, now) = (cx.session.db, cx.now);
+    let db = cx.session.db;
+    let now = cx.now;
     let watched: &mut WatchedKeys = cx.session.watched.get_or_insert_default();
     while let Some(key) = args.next() {
         let shard = cx.keys.shard_at(KeyLocation::of(key).shard()).ok_or(CommandError::Internal)?;
@@ -134,7 +135,8 @@ mod tests {
     #[test]
     fn removing_an_already_expired_key_is_not_a_change() {
         let expired = "set k v px 1";
-        let (there, both) = (["select 1", expired], [expired, "select 1", expired]);
+        let there = ["select 1", expired];
+        let both = [expired, "select 1", expired];
         for (before, between, runs) in [
             (&[expired][..], &[][..], true),
             (&[expired], &["del k"], true),

@@ -33,7 +33,8 @@ fn fill(server: &mut Server) -> Contents {
 /// key that it changes must be checked for write access.
 #[test]
 fn commands_look_up_only_checked_keys() {
-    let (mut server, mut generator) = (Server::new(), ArgGenerator::new(13, &KEYS));
+    let mut server = Server::new();
+    let mut generator = ArgGenerator::new(13, &KEYS);
     let mut before = fill(&mut server);
     for (name, command) in rows().into_iter().filter(|(_, command)| looks_for_keys(command)) {
         // WATCH locks the shards itself, and clients cannot run REGION PATCH.

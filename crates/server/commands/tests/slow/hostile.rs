@@ -88,7 +88,8 @@ fn what_is_restored_survives_commands() {
             !command.spec.keys.is_empty() && !flags.has(Flag::Admin) && name != "restore"
         })
         .collect();
-    let (bodies, mut server) = (bodies(), Server::new());
+    let bodies = bodies();
+    let mut server = Server::new();
     let mut generator = ArgGenerator::new(times(ROUNDS), &KEYS);
     let mut accepted = 0;
     for _ in 0..times(ROUNDS) {

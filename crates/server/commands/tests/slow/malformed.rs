@@ -87,7 +87,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_command_without_keys_locks_shards_only_if_flagged() {
-    let (mut server, mut generator) = (Server::new(), ArgGenerator::new(12, &KEYS));
+    let mut server = Server::new();
+    let mut generator = ArgGenerator::new(12, &KEYS);
     let (held, is_held) = mpsc::channel();
     let (ended, has_ended) = mpsc::channel();
     let node = server.node();

@@ -203,10 +203,12 @@ fn a_rollback_restores_the_data() {
     let templates: Vec<&str> = TEMPLATES.split('|').chain(["spop S 17", "spop S"]).collect();
     let mut changed = 0;
     for seed in 0..60 {
-        let (mut server, mut generator) = (filled(seed % 2), Generator(Random::from_seed(seed)));
+        let mut server = filled(seed % 2);
+        let mut generator = Generator(Random::from_seed(seed));
         for round in 0..10 {
             let commands = generator.commands(&templates);
-            let (before, logged) = (observe(&mut server), server.node().role().log().end());
+            let before = observe(&mut server);
+            let logged = server.node().role().log().end();
             // DBSIZE cannot run speculatively. Each script is new, so that it starts on the event loop.
             let script = request(&commands, &format!("redis.call('dbsize') return {round}"));
             roll_back(&mut server, &script, |server| {
@@ -223,7 +225,8 @@ fn a_rollback_restores_the_data() {
 fn a_commit_equals_the_plain_commands() {
     let templates: Vec<&str> = TEMPLATES.split('|').collect();
     for seed in 100..120 {
-        let (mut server, mut plain) = (filled(seed % 2), filled(seed % 2));
+        let mut server = filled(seed % 2);
+        let mut plain = filled(seed % 2);
         let mut generator = Generator(Random::from_seed(seed));
         for round in 0..10 {
             let commands = generator.commands(&templates);
@@ -241,7 +244,8 @@ fn a_commit_equals_the_plain_commands() {
 fn observers_and_replicas_match_the_data_after_commits_and_rollbacks() {
     let templates: Vec<&str> = TEMPLATES.split('|').collect();
     for seed in 200..230 {
-        let (mut server, mut generator) = (filled(seed % 2), Generator(Random::from_seed(seed)));
+        let mut server = filled(seed % 2);
+        let mut generator = Generator(Random::from_seed(seed));
         let index = Index::of(&server);
         for round in 0..10 {
             let commands = generator.commands(&templates);

@@ -68,7 +68,8 @@ impl Model {
     }
 
     fn set(&mut self, key: &str, text: &str, options: &[&str]) -> String {
-        let (has, there) = (|word: &str| options.contains(&word), self.0.contains_key(key));
+        let has = |word: &str| options.contains(&word);
+        let there = self.0.contains_key(key);
         let before = self.text_reply(key);
         let reply_or = |fallback: &str| if has("GET") { before.clone() } else { fallback.into() };
         if (has("NX") && there) || (has("XX") && !there) {
@@ -329,10 +330,12 @@ impl CommandGenerator {
 }
 
 fn run(seed: u64) {
-    let (mut server, mut replica) = (Server::new(), Server::new());
+    let mut server = Server::new();
+    let mut replica = Server::new();
     replica.follow("127.0.0.1", 1);
     let mut link = replica.session_of_primary();
-    let (mut model, mut generator) = (Model::default(), CommandGenerator(Random::from_seed(seed)));
+    let mut model = Model::default();
+    let mut generator = CommandGenerator(Random::from_seed(seed));
     for step in 0..COMMANDS {
         let owned = generator.command();
         let words: Vec<&str> = owned.iter().map(String::as_str).collect();

@@ -44,7 +44,9 @@ fn score_of(text: &[u8]) -> f64 {
 fn search(positions: Option<ListRef<'_>>, position: &[u8]) -> Result<usize, usize> {
     let Some(list) = positions else { return Err(0) };
     let is_before = |index: usize| list.get(index).is_some_and(|other| other.as_slice() < position);
-    let (mut low, mut high, mut step) = (0, list.len(), 1);
+    let mut low = 0;
+    let mut high = list.len();
+    let mut step = 1;
     while low < high {
         let half = (high - low) / 2;
         for probe in [high - 1 - half.min(step - 1), low + half.min(step - 1)] {
@@ -133,7 +135,8 @@ impl StoredKey<'_> {
 
     /// Sets or removes a field or member. An existing one retains its expiry.
     pub(super) fn set_member(&mut self, tag: Tag, member: &[u8], value: Option<&[u8]>) {
-        let (limits, at) = (self.limits(), self.member_expiry(member));
+        let limits = self.limits();
+        let at = self.member_expiry(member);
         match (tag, value) {
             (Tag::Field, Some(value)) => {
                 self.edit_field(Event::HashSet, member, |hash| {
@@ -209,7 +212,8 @@ impl StoredKey<'_> {
         if self.entry().is_some() && self.view::<List>().is_none() {
             return;
         }
-        let (limits, len) = (self.limits().list, self.view::<List>().map_or(0, ListRef::len));
+        let limits = self.limits().list;
+        let len = self.view::<List>().map_or(0, ListRef::len);
         if self.positions().is_none() {
             // A copy of a list with implicit positions has them too.
             if let Some(value) = value.filter(|_| position::implicit_index(position) == Some(len)) {

@@ -42,8 +42,8 @@ impl StoredKey<'_> {
         other: &[u8],
         names: &[&[u8]],
     ) -> Option<Vec<u8>> {
-        let (mut members, other) =
-            (self.split(&self.parse(base)?)?, self.split(&self.parse(other)?)?);
+        let mut members = self.split(&self.parse(base)?)?;
+        let other = self.split(&self.parse(other)?)?;
         let mut replaced: ahash::HashMap<&[u8], Option<&Vec<u8>>> =
             names.iter().map(|name| (*name, None)).collect();
         for (name, text) in &other {

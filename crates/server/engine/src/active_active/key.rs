@@ -328,7 +328,8 @@ impl<'a> StoredKey<'a> {
 
     pub(super) fn insert(&mut self, db: DbId, entry: Entry) {
         if db == self.db {
-            let (clock, location) = (self.access_clock(), self.location);
+            let clock = self.access_clock();
+            let location = self.location;
             entry.set_access(access_of_new(self.shard, clock, db, location, self.key));
             if self.node.telemetry().access_flags().enabled() & access_flags::PUTS != 0 {
                 let old = self.shard.find(db, location.hash, self.key).map(StoredEntry::kind);
@@ -367,7 +368,8 @@ impl<'a> StoredKey<'a> {
     }
 
     fn store(&mut self, name: &Name, value: Option<&[u8]>) {
-        let (tag, suffix) = (name.tag(), name.suffix());
+        let tag = name.tag();
+        let suffix = name.suffix();
         match (tag, value) {
             (Tag::Deletions, _) => {}
             (Tag::String | Tag::Whole | Tag::JsonRoot, None) => {
@@ -448,7 +450,8 @@ impl Key for StoredKey<'_> {
     }
 
     fn get(&self, name: &Name) -> Option<Vec<u8>> {
-        let (entry, suffix) = (self.entry()?, name.suffix());
+        let entry = self.entry()?;
+        let suffix = name.suffix();
         match name.tag() {
             Tag::Deletions | Tag::JsonRoot | Tag::JsonMember => None,
             Tag::String => Text::of(entry).ok().map(|text| text.to_vec()),

@@ -29,7 +29,9 @@ impl Context<'_> {
     /// # Errors
     /// Returns an error if the patch is malformed or a cold value cannot be read.
     pub fn apply_patch(&mut self, key: &[u8], patch: &[u8]) -> CommandResult {
-        let (node, db, location) = (self.node, self.keys.db, KeyLocation::of(key));
+        let node = self.node;
+        let db = self.keys.db;
+        let location = KeyLocation::of(key);
         let shard = self.keys.shard_at(location.shard()).ok_or(CommandError::Internal)?;
         let mut stored = StoredKey::new(node, shard, (db, key), location);
         stored.load().map_err(|error| CommandError::unreadable(&error))?;
@@ -51,7 +53,8 @@ impl Context<'_> {
     /// # Errors
     /// Returns an error if the update is malformed.
     pub fn apply_journal_update(&mut self, bytes: &[u8]) -> CommandResult {
-        let (node, journal) = (self.node, self.node.journal());
+        let node = self.node;
+        let journal = self.node.journal();
         if bytes.is_empty() {
             journal.clear();
         } else {

@@ -87,7 +87,8 @@ impl StoredKey<'_> {
 
     /// Returns the entries up to `id` that the group `name` has not read. All are unread if it does not exist.
     pub(super) fn unread_by(&self, name: &[u8], id: &[u8]) -> Option<Vec<Name>> {
-        let (stream, last) = (self.view::<Stream>()?, id_of(id)?);
+        let stream = self.view::<Stream>()?;
+        let last = id_of(id)?;
         let group = stream.group(name);
         let marked = group
             .into_iter()
@@ -134,7 +135,8 @@ impl StoredKey<'_> {
             block_entries: settings.stream_node_max_entries.size(),
         };
         let stream = self.view::<Stream>();
-        let (exists, is_empty) = (stream.is_some(), stream.is_some_and(Stream::has_no_entry));
+        let exists = stream.is_some();
+        let is_empty = stream.is_some_and(Stream::has_no_entry);
         let last_id = stream.map(|stream| stream.last_id);
         match (tag, value) {
             (Tag::Entry, Some(value)) => {

@@ -40,7 +40,8 @@ impl Node {
         marks: &SlotMap<Marks>,
         horizon_us: u64,
     ) -> Vec<Disputed> {
-        let (mut sweep, mut disputed) = (Sweep::default(), Vec::new());
+        let mut sweep = Sweep::default();
+        let mut disputed = Vec::new();
         // The cleared entries of a running snapshot would have to be saved while the shard is locked.
         let may_clear = self.data().keyspace().scans() == 0;
         let times = Times { now_us: base::clock::unix_us(), horizon_us };
@@ -91,7 +92,8 @@ fn examine(
     may_clear: bool,
     sweep: &mut Sweep,
 ) -> Findings {
-    let (mut findings, mut verdicts) = (Findings::default(), Vec::new());
+    let mut findings = Findings::default();
+    let mut verdicts = Vec::new();
     let uniform = marks.values().next().filter(|_| marks.values().nth(1).is_none());
     let has_records = |db: DbId| db == db.base().records() && db.owner() == DbOwner::Clients;
     for (db, entries) in shard.all_dbs().filter(|(db, _)| has_records(*db)) {
@@ -152,7 +154,8 @@ fn examine_hash(
 ) -> bool {
     let mut digits = (itoa::Buffer::new(), itoa::Buffer::new());
     records.each(|field, record, _| {
-        let (field, record) = (field.bytes(&mut digits.0), record.bytes(&mut digits.1));
+        let field = field.bytes(&mut digits.0);
+        let record = record.bytes(&mut digits.1);
         let tag = Name::split(field).map_or(Tag::Deletions, |(tag, _)| tag);
         let verdict = sweep.examine(tag, record, marks, times);
         if verdict != Verdict::Retain {

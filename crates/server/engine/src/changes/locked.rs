@@ -98,7 +98,8 @@ impl Context<'_> {
     pub fn declare_flush(&mut self, db: Option<DbId>) {
         let is_atomic = !self.may_block();
         if let Some((recording, locks)) = self.keys.recording() {
-            let (node, shards) = (self.node, Shards::Set(locks));
+            let node = self.node;
+            let shards = Shards::Set(locks);
             recording.flush(
                 &mut LockedEffects { node, shards, effects: self.effects },
                 db,
@@ -156,7 +157,8 @@ impl Node {
 
     /// Deletes all data of the change listener. Requires that no command can run.
     pub fn delete_internal_databases(&self) {
-        let (mut numbers, mut freed) = (std::collections::BTreeSet::new(), Vec::new());
+        let mut numbers = std::collections::BTreeSet::new();
+        let mut freed = Vec::new();
         self.data().keyspace().each_shard(|_, shard| {
             let is_internal = |db: &DbId| matches!(db.kind(), DbKind::Internal(_));
             while let Some(db) = shard.all_dbs().map(|(db, _)| db).filter(is_internal).min() {

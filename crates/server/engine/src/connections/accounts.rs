@@ -179,7 +179,8 @@ impl Accounts {
     /// # Errors
     /// Returns an error if a line or the file is invalid.
     pub fn configured(&self, disk: &dyn Disk) -> Result<Users, acl::FileError> {
-        let (rule_context, password) = (self.rule_context(), self.settings.requirepass.get());
+        let rule_context = self.rule_context();
+        let password = self.settings.requirepass.get();
         let lines = Arc::clone(&*self.lines.lock());
         let users = Users::configured(&rule_context, &password, &lines)?;
         let file = self.settings.aclfile.string();

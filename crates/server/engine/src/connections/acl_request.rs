@@ -125,13 +125,15 @@ impl<'a> AccessCheck<'a> for AclRequest<'a> {
 
     #[inline]
     fn channels(self) -> impl Iterator<Item = (&'a [u8], bool)> {
-        let (channels, request) = (self.command.command.spec.channels, self.request);
+        let channels = self.command.command.spec.channels;
+        let request = self.request;
         let are_patterns = channels == Channels::Patterns;
         (1..=channels.count(request.len())).map(move |at| (request.argument(at), are_patterns))
     }
 
     fn databases(self) -> impl Iterator<Item = Database<'a>> {
-        let (request, count) = (self.request, self.node.databases());
+        let request = self.request;
+        let count = self.node.databases();
         // Valkey 9.1.0 checks neither the source database of MOVE and COPY nor a second DB option of COPY, so a user can
         // reach a forbidden database. Redoubt checks both.
         let implied = match self.command.command.spec.databases {

@@ -107,9 +107,11 @@ pub fn start<J: Send + 'static>(
     name: &str,
     run: fn(&Exchange<'_>, Task<J>),
 ) -> io::Result<SyncSender<Box<J>>> {
-    let ((sender, jobs), node) = (mpsc::sync_channel::<Box<J>>(QUEUED_MAX), Arc::downgrade(node));
+    let (sender, jobs) = mpsc::sync_channel::<Box<J>>(QUEUED_MAX);
+    let node = Arc::downgrade(node);
     let body = move || {
-        let (client, mut repairs) = (InternalClient::default(), 0);
+        let client = InternalClient::default();
+        let mut repairs = 0;
         while let (job, Some(node)) = (jobs.recv_timeout(REPAIR_INTERVAL), node.upgrade()) {
             let task = match job {
                 Ok(job) => Task::Job(*job),
@@ -201,7 +203,9 @@ impl Exchange<'_> {
         primaries: &[Primary],
         option: Option<&str>,
     ) -> Result<(), ExchangeError> {
-        let (request, mut result, mut copies) = (own.fetch_command(), Ok(()), Vec::new());
+        let request = own.fetch_command();
+        let mut result = Ok(());
+        let mut copies = Vec::new();
         for &primary in primaries {
             match self.fetch::<C>(primary, &request) {
                 Ok(copy) => copies.push((primary, copy)),

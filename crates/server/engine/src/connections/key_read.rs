@@ -57,7 +57,8 @@ impl KeyPermissions {
 
     /// Returns whether the user may read all keys that start with `prefix` and, if `writes` is set, also modify them.
     pub fn covers_prefix(&self, node: &Node, prefix: &[u8], writes: bool) -> bool {
-        let (request, access) = (self.acl_request(node), Access { reads: true, writes });
+        let request = self.acl_request(node);
+        let access = Access { reads: true, writes };
         self.identity
             .check(|user| user.may_access_prefix(request, prefix, access).then_some(()).ok_or(()))
             .is_ok()
@@ -65,7 +66,8 @@ impl KeyPermissions {
 
     /// Adds a denial of the keys that start with `prefix` to the ACL log.
     pub fn log_denial(&self, node: &Node, prefix: &[u8]) {
-        let (accounts, keys) = (node.connections().accounts(), [prefix, b"*"].concat());
+        let accounts = node.connections().accounts();
+        let keys = [prefix, b"*"].concat();
         accounts.note_denial(
             &self.client,
             self.acl_request(node),

@@ -306,7 +306,8 @@ mod tests {
         let bytes = Frame::from(vec![0; len]);
         let name = Arc::default();
         let resp3 = bytes.clone();
-        let (clients, via) = (clients.to_vec(), Via::Subscription(Kind::Channel, name));
+        let clients = clients.to_vec();
+        let via = Via::Subscription(Kind::Channel, name);
         Message::Push(Push { clients, via, resp2: bytes, resp3 })
     }
 

@@ -106,8 +106,10 @@ impl Maintenance {
             let has_endpoint = matches!(notice, Notice::Moving(primary)
                 if Route::of(client, settings).is_some_and(|route| route.leads_to(primary)));
             let bytes = if has_endpoint { &with_endpoint } else { &without_endpoint };
-            let (resp2, resp3) = (Frame::default(), bytes.clone());
-            let (clients, via) = (vec![client.id], Via::Maintenance);
+            let resp2 = Frame::default();
+            let resp3 = bytes.clone();
+            let clients = vec![client.id];
+            let via = Via::Maintenance;
             loops.send(client, Message::Push(Push { clients, via, resp2, resp3 }));
         }
     }

@@ -66,7 +66,8 @@ impl Monitors {
             let here = clients.iter().filter(|(_, home)| *home == index);
             let ids: Vec<u64> = here.map(|(id, _)| *id).collect();
             if !ids.is_empty() {
-                let (resp2, resp3) = (line.clone(), line.clone());
+                let resp2 = line.clone();
+                let resp3 = line.clone();
                 let push = Push { clients: ids, via: Via::Monitor, resp2, resp3 };
                 mailbox.send(Message::Push(push));
             }

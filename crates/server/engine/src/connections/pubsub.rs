@@ -384,7 +384,8 @@ fn deliver(
         }
         out.into()
     };
-    let (resp2, resp3) = (encode(Protocol::Resp2), encode(Protocol::Resp3));
+    let resp2 = encode(Protocol::Resp2);
+    let resp3 = encode(Protocol::Resp3);
     let name: Arc<[u8]> = words.get(1).copied().unwrap_or_default().into();
     let receivers = || list.iter().filter(|subscriber| receives(subscriber));
     for (index, mailbox) in loops.mailboxes().iter().enumerate() {
@@ -392,7 +393,8 @@ fn deliver(
             receivers().filter(|one| one.home == index).map(|one| one.id).collect();
         if !clients.is_empty() {
             let via = Via::Subscription(kind, Arc::clone(&name));
-            let (resp2, resp3) = (resp2.clone(), resp3.clone());
+            let resp2 = resp2.clone();
+            let resp3 = resp3.clone();
             mailbox.send(Message::Push(Push { clients, via, resp2, resp3 }));
         }
     }

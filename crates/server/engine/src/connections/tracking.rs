@@ -493,7 +493,8 @@ fn message(protocol: Protocol, keys: Option<&[&[u8]]>) -> Vec<u8> {
 }
 
 fn post(loops: &Loops, to: &ClientInfo, via: Via, encode: impl Fn(Protocol) -> Vec<u8>) {
-    let (resp2, resp3) = (encode(Protocol::Resp2).into(), encode(Protocol::Resp3).into());
+    let resp2 = encode(Protocol::Resp2).into();
+    let resp3 = encode(Protocol::Resp3).into();
     let clients = vec![to.id];
     loops.send(to, Message::Push(Push { clients, via, resp2, resp3 }));
 }
@@ -528,7 +529,8 @@ mod tests {
 
     #[test]
     fn disconnected_readers_do_not_accumulate() {
-        let (tracking, clients) = (Tracking::default(), Clients::default());
+        let tracking = Tracking::default();
+        let clients = Clients::default();
         let stays: Vec<u64> = (0..50).map(|_| clients.add(Origin::default()).id).collect();
         for &id in &stays {
             tracking.remember(&clients, b"key", id);

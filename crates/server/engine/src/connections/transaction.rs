@@ -93,7 +93,8 @@ pub(crate) struct LockPlan {
 /// while `EXEC` holds some, so it requires exclusive access.
 pub(crate) fn lock_plan(node: &Node, queue: &Queue, watched: Option<&WatchedKeys>) -> LockPlan {
     let mut shards = SmallVec::new();
-    let (mut all, mut follows_links) = (false, false);
+    let mut all = false;
+    let mut follows_links = false;
     for owned in &queue.requests {
         let request = owned.request();
         let Some(command) = node.table().resolve(request) else { continue };

@@ -100,7 +100,8 @@ mod tests {
     fn a_role_that_is_unknown_or_deleted_grants_nothing() {
         let commands = acl::Commands::new(std::iter::empty());
         let context = RuleContext { commands: &commands, all_channels: false };
-        let (mut users, role) = (Users::new(&context, b""), role_record_name(b"r"));
+        let mut users = Users::new(&context, b"");
+        let role = role_record_name(b"r");
         let mut apply = |definitions: &[(&[u8], &[u8])]| {
             define_all(&mut users, definitions.iter().copied(), &context);
             (users.get(b"u").is_some_and(|user| user.is_free()), users.role(b"r").is_some())

@@ -94,7 +94,8 @@ fn run(exchange: &Exchange<'_>, task: Task<Option<PendingReply>>) {
 
 /// Fetches the users for the first time. It queries all shards, because some may have restarted without theirs.
 fn catch_up(exchange: &Exchange<'_>) {
-    let (node, peers) = (exchange.node, peers(exchange.node));
+    let node = exchange.node;
+    let peers = peers(exchange.node);
     let mut is_ready = peers.is_empty() && !node.shard_slots().is_empty();
     for peer in peers {
         match reconcile(exchange, peer) {

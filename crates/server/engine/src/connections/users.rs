@@ -120,7 +120,8 @@ fn revoke_logins(
 fn update_connections(node: &Node, has_changed: impl Fn(&[u8]) -> bool) -> Vec<Arc<ClientInfo>> {
     let accounts = node.connections().accounts();
     let opens = accounts.user(acl::DEFAULT).is_some_and(|user| user.is_open());
-    let (mut to_close, mut limited) = (Vec::new(), BTreeMap::new());
+    let mut to_close = Vec::new();
+    let mut limited = BTreeMap::new();
     for client in node.connections().clients().all() {
         let Some(before) = client.login.user().filter(|user| has_changed(user.name())) else {
             continue;

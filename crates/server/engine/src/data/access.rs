@@ -174,7 +174,8 @@ impl AccessClock {
     /// Like [`AccessClock::touched`], for an access on another primary, where the LFU counter has reached `frequency`.
     /// Only a sample of those accesses arrives, so the higher counter applies.
     pub(crate) fn touched_elsewhere(self, before: u32, frequency: u8) -> u32 {
-        let (touched, frequency) = (self.touched(before), u32::from(frequency));
+        let touched = self.touched(before);
+        let frequency = u32::from(frequency);
         if self.is_lfu() && self.frequency(touched) < frequency {
             self.word(frequency)
         } else {

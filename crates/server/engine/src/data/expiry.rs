@@ -137,7 +137,8 @@ impl Expirer {
         let is_new_pass = self.shard == self.first && self.db.is_none();
         self.quiet = is_new_pass.then(|| (changes, now..now + QUIET_SPAN));
         worker.effects.begin(node);
-        let (mut is_complete, mut is_paused) = (false, false);
+        let mut is_complete = false;
+        let mut is_paused = false;
         while !is_complete {
             match self.scan_shard(worker, now) {
                 ScanProgress::Skipped => {

@@ -37,7 +37,8 @@ pub fn relink(mut entry: Entry, change: Relink<'_>) -> Entry {
 /// Returns `key` and all keys of `shard` that valid links connect to it in database `db`.
 pub fn group(shard: &Shard, db: DbId, key: &[u8]) -> BTreeSet<Box<[u8]>> {
     let links = |key: &[u8]| shard.find(db, Keyspace::hash(key), key)?.resident().map(linked_keys);
-    let (mut group, mut pending) = (BTreeSet::from([key.into()]), vec![key]);
+    let mut group = BTreeSet::from([key.into()]);
+    let mut pending = vec![key];
     while let Some(member) = pending.pop() {
         for other in links(member).unwrap_or_default() {
             if links(other).is_some_and(|back| back.contains(&member)) && group.insert(other.into())

@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn keys_are_checked_only_when_due() {
-        let (keyspace, own) = (Keyspace::new(1), OwnKeys::default());
+        let keyspace = Keyspace::new(1);
+        let own = OwnKeys::default();
         let keys: Vec<_> = (0..2_000_u64).map(u64::to_le_bytes).collect();
         own.note(DbId::ZERO, keys.iter().chain(&keys).map(|key| &key[..]));
         let settled_at = base::clock::unix() + WRITTEN_AFTER;

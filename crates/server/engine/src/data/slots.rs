@@ -132,7 +132,8 @@ impl Slots {
     /// Returns whether a slot is stable and served by this node or its primary.
     #[inline]
     pub fn is_stable(&self, slot: u16) -> bool {
-        let (word, bit) = (usize::from(slot) / WORD_BITS, usize::from(slot) % WORD_BITS);
+        let word = usize::from(slot) / WORD_BITS;
+        let bit = usize::from(slot) % WORD_BITS;
         self.stable.get(word).is_some_and(|word| word.load(Ordering::Relaxed) >> bit & 1 == 1)
     }
 }

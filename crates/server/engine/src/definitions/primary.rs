@@ -22,7 +22,8 @@ impl Node {
     /// Stores the new `state` of this primary, and logs it with the `steps` that have installed it. Returns the records that
     /// have changed. Requires that no command can run.
     pub fn commit_definitions(&self, state: DefinitionState, steps: &[Step]) -> Arc<Records> {
-        let (old, mut batch) = (self.definitions().state(), Batch::new());
+        let old = self.definitions().state();
+        let mut batch = Batch::new();
         for (db, arguments) in steps {
             batch.command(db.number(), &arguments.iter().map(Vec::as_slice).collect::<Vec<_>>());
         }

@@ -37,7 +37,8 @@ impl<'a> Message<'a> {
     }
 
     fn to_publication(self) -> Publication {
-        let (channel, message) = (self.channel.to_vec(), self.payload.to_vec());
+        let channel = self.channel.to_vec();
+        let message = self.payload.to_vec();
         Publication { is_sharded: self.is_sharded, channel, message }
     }
 

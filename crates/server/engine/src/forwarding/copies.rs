@@ -62,7 +62,8 @@ impl Operation for OnCopies {
         // As in a transaction, the slots are not checked.
         (session.protocol, session.executing) = (round.waiting.protocol, true);
         let mut run = |request: &OwnedRequest| {
-            let (request, mut reply) = (request.request(), Vec::new());
+            let request = request.request();
+            let mut reply = Vec::new();
             worker.enter();
             worker.execute(&mut session, &prepare(staging.table(), request), request, &mut reply);
             worker.leave();

@@ -37,10 +37,12 @@ impl Node {
     /// # Errors
     /// Returns an error if the position of a write is unknown or has been lost. That is reported once.
     pub(crate) fn settle_write_marks(&self, session: &mut Session) -> Result<bool, CommandError> {
-        let (is_primary, is_cluster) = (!self.role().is_replica(), self.data().slots().is_on());
+        let is_primary = !self.role().is_replica();
+        let is_cluster = self.data().slots().is_on();
         let generation = self.role().barrier().generation();
         let is_replaced = session.last_write > Offset(0) && session.write_generation != generation;
-        let (mut marks, mut is_lost) = (session.info.write_marks.take(), is_replaced);
+        let mut marks = session.info.write_marks.take();
+        let mut is_lost = is_replaced;
         if is_replaced {
             session.last_write = Offset(0);
         }
@@ -73,7 +75,8 @@ impl Node {
 
 impl Operation for RemoteWait {
     fn parts(&mut self, round: &Round<'_>) -> Vec<Part> {
-        let (node, members) = (round.node, round.node.cluster_members());
+        let node = round.node;
+        let members = round.node.cluster_members();
         let request = resp::command(&round.waiting.request.request().arguments());
         let destination = |address: Option<&base::HostPort>, slot: u16| {
             let member = members.iter().find(|member| Some(&member.address) == address);
@@ -86,7 +89,8 @@ impl Operation for RemoteWait {
         };
         let part = |mark: &WriteMark| {
             let WritePosition { history, offset } = mark.position?;
-            let (route, offset) = (destination(mark.node.as_ref(), mark.slot), offset.to_string());
+            let route = destination(mark.node.as_ref(), mark.slot);
+            let offset = offset.to_string();
             let prefix = resp::command(&["CLIENT", "WRITEPOSITION", history.as_str(), &offset]);
             let route = Route::new(route, LinkKind::Private).needing_forwarder();
             let route = Route { shape: Shape::Prefixed, ..route };

@@ -25,7 +25,8 @@ pub(crate) struct FirstReady {
 
 impl FirstReady {
     pub(crate) fn new(case: &Admission<'_>) -> Option<FirstReady> {
-        let (keys, request) = (KeyList::of(case.command, case.request)?, case.request);
+        let keys = KeyList::of(case.command, case.request)?;
+        let request = case.request;
         // An attempt with fewer keys would report a missing option as a wrong number of arguments.
         if !case.command.fits(request.len() + 1 - keys.positions().len()) {
             return None;

@@ -54,7 +54,8 @@ pub(crate) struct Gather {
 impl Gather {
     /// Plans to send the encoded `request`, which only reads. `merge` also receives errors.
     pub(crate) fn new(node: &Node, reach: Reach, request: Vec<u8>, merge: Merge) -> Gather {
-        let (routes, mut nodes) = (node.data().slots().routes(), node.cluster_members());
+        let routes = node.data().slots().routes();
+        let mut nodes = node.cluster_members();
         nodes.retain(|member| match reach {
             Reach::AnyPrimary | Reach::AllSlots => false,
             Reach::AllPrimaries => member.is_primary && !member.has_slots && !member.is_failing,
@@ -67,7 +68,8 @@ impl Gather {
             Reach::AllSlots | Reach::AllPrimaries => SlotSet::all(),
             Reach::RunningNodes | Reach::OtherNodes | Reach::AllNodes => SlotSet::default(),
         });
-        let (sent, replies) = (Vec::new(), Vec::new());
+        let sent = Vec::new();
+        let replies = Vec::new();
         Gather {
             reach,
             request,
@@ -139,7 +141,8 @@ impl Operation for Gather {
     }
 
     fn combine(&mut self, round: &Round<'_>, replies: Vec<Reply>) -> Step {
-        let (mut transient, mut failure) = (None, None);
+        let mut transient = None;
+        let mut failure = None;
         for (slots, reply) in std::mem::take(&mut self.sent).into_iter().zip(replies) {
             let is_skipped = match self.reach {
                 Reach::OtherNodes => reply.is_error(),

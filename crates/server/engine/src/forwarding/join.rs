@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn replies_are_combined_as_declared() {
-        let (a, b) = ("*1\r\n$1\r\na\r\n", "*2\r\n$1\r\nb\r\n$1\r\na\r\n");
+        let a = "*1\r\n$1\r\na\r\n";
+        let b = "*2\r\n$1\r\nb\r\n$1\r\na\r\n";
         let count = |count| format!("*2\r\n$1\r\na\r\n:{count}\r\n");
         for (how, replies, expected) in [
             (ReplyJoin::Sum, [":1\r\n", ":2\r\n"], ":3\r\n"),
@@ -86,7 +87,8 @@ mod tests {
             (ReplyJoin::AnySuccess, ["-NOTBUSY x\r\n", "+OK\r\n"], "+OK\r\n"),
             (ReplyJoin::AnySuccess, ["-NOTBUSY x\r\n", "-UNKILLABLE x\r\n"], "-UNKILLABLE x\r\n"),
         ] {
-            let (replies, mut out) = (replies.map(|text| Reply(text.into())), Vec::new());
+            let replies = replies.map(|text| Reply(text.into()));
+            let mut out = Vec::new();
             Writer::new(&mut out, Protocol::Resp2).value(&join(how, replies.into()));
             assert_eq!(String::from_utf8_lossy(&out), expected, "{how:?}");
         }

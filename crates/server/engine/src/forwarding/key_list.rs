@@ -57,7 +57,8 @@ impl<'a> KeyList<'a> {
 
     /// Encodes the request with only the keys at `indexes`.
     pub(super) fn encode(&self, indexes: impl ExactSizeIterator<Item = usize>) -> Vec<u8> {
-        let (Range { start, end }, count) = (self.positions(), indexes.len().to_string());
+        let Range { start, end } = self.positions();
+        let count = indexes.len().to_string();
         let keys = indexes.flat_map(|index| {
             let at = start + index * self.step;
             at..at + self.step

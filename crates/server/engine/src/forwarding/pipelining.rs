@@ -159,8 +159,8 @@ fn only_slot(command: &CommandEntry, request: Request<'_>) -> Option<Slot> {
 #[inline]
 fn is_permitted(case: &Admission<'_>) -> bool {
     let Admission { node, session, command, request } = *case;
-    let (login, acl_request) =
-        (&session.info.login, || command.acl_request(request, node, session.db));
+    let login = &session.info.login;
+    let acl_request = || command.acl_request(request, node, session.db);
     node.active_gates() & gates::USERS == 0
         && (login.is_free()
             || login.is_authenticated()

@@ -85,8 +85,8 @@ impl Operation for Scan {
         };
         self.keys.extend(keys);
         self.rounds += 1;
-        let (arguments, routes) =
-            (round.waiting.request.request().arguments(), round.node.data().slots().routes());
+        let arguments = round.waiting.request.request().arguments();
+        let routes = round.node.data().slots().routes();
         let mut options = arguments.get(2..).unwrap_or_default().chunks_exact(2);
         let count = options.rfind(|pair| pair[0].eq_ignore_ascii_case(b"COUNT"));
         let count =

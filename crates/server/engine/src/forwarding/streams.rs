@@ -34,12 +34,15 @@ impl Streams {
         let copy = |range: Range<usize>| -> Vec<Vec<u8>> {
             range.map(|at| case.request.argument(at).to_vec()).collect()
         };
-        let (head, keys, ids) = (copy(0..start), copy(start..end), copy(end..case.request.len()));
+        let head = copy(0..start);
+        let keys = copy(start..end);
+        let ids = copy(end..case.request.len());
         let option = |name: &str| {
             let mut pairs = head.get(1..)?.chunks_exact(2);
             pairs.rfind(|pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| &pair[1])
         };
-        let (runs, block) = (list.runs(), option("BLOCK"));
+        let runs = list.runs();
+        let block = option("BLOCK");
         let is_limited = option("MAXCOUNT").or_else(|| option("MAXSIZE")).is_some();
         if keys.len() != ids.len() || is_limited && runs.len() > 1 {
             return None;
@@ -92,7 +95,8 @@ impl Operation for Streams {
             return parts;
         }
         let read = |(slot, indexes): &(u16, Range<usize>)| {
-            let (keys, ids) = (&self.keys[indexes.clone()], &self.ids[indexes.clone()]);
+            let keys = &self.keys[indexes.clone()];
+            let ids = &self.ids[indexes.clone()];
             let route = |link| Route::new(Destination::Slot(*slot), link);
             let route = match self.is_blocking {
                 true if self.polls() => route(LinkKind::Poll).needing_forwarder(),

@@ -26,12 +26,13 @@ pub(crate) fn route_of(spec: &CommandSpec) -> EndpointRoute {
 /// Returns the verdict for a command that does not simply run on this node. It is `Wait` if the command is forwarded.
 pub(crate) fn check(case: &Admission<'_>) -> Option<Verdict> {
     let Admission { node, session, command, .. } = *case;
-    let (info, name) = (&session.info, &command.full_name);
+    let info = &session.info;
+    let name = &command.full_name;
     if !info.has(ClientFlag::Endpoint) && !info.has(ClientFlag::AllShards) {
         return None;
     }
-    let (is_link, is_nested) =
-        (info.has(ClientFlag::Forwarder), session.executing || session.queue.is_some());
+    let is_link = info.has(ClientFlag::Forwarder);
+    let is_nested = session.executing || session.queue.is_some();
     let refuse = |text: String| Some(Verdict::Refuse(CommandError::Text(text)));
     let single_node = || {
         format!(

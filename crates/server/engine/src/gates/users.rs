@@ -56,7 +56,8 @@ pub(super) fn check(case: &Admission<'_>) -> Result<(), CommandError> {
 }
 
 fn is_health_check(case: &Admission<'_>) -> bool {
-    let (spec, request) = (&case.command.command.spec, case.request);
+    let spec = &case.command.command.spec;
+    let request = case.request;
     // Shard channels are described as keys.
     let subscribes = spec.channels == Channels::All && spec.keys.is_empty();
     case.command.flags.has(Flag::NoAuth)

@@ -96,7 +96,8 @@ impl Keys<'_> {
 
     #[cold]
     fn report_changes(&mut self, key: &[u8], changes: &mut dyn Iterator<Item = Change<'_>>) {
-        let (db, location) = (self.db, self.location(key));
+        let db = self.db;
+        let location = self.location(key);
         // The lookup removes an expired key, which the listener must not see.
         if self.shard(db, key).is_some()
             && let Some((recording, locks)) = self.recording()

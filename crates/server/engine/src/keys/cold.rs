@@ -27,7 +27,8 @@ impl Keys<'_> {
     /// key, and must not continue without the value.
     #[inline(never)]
     fn load_cold(&mut self, db: DbId, key: &[u8]) {
-        let (location, now) = (self.location(key), self.fields_now());
+        let location = self.location(key);
+        let now = self.fields_now();
         let is_cold = |entry: StoredEntry<'_>| entry.resident().is_none() && entry.is_live(now);
         if let Some(shard) = self.locks.shard(location.shard())
             && shard.find(db, location.hash, key).is_some_and(is_cold)

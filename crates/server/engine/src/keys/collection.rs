@@ -137,7 +137,8 @@ impl Keys<'_> {
         key: &[u8],
         edit: impl FnOnce(&mut C) -> Result<T, CommandError>,
     ) -> Result<Option<EditResult<T>>, CommandError> {
-        let (db, clock) = (self.db, self.node.access_clock());
+        let db = self.db;
+        let clock = self.node.access_clock();
         self.end_members(key, C::KIND);
         self.note_change(key, WriteAccess::Edit);
         self.load(db, key);

@@ -77,7 +77,8 @@ impl Keys<'_> {
         key: &[u8],
         edit: impl FnOnce(&mut T) -> R,
     ) -> Option<R> {
-        let (db, clock) = (self.db, self.node.access_clock());
+        let db = self.db;
+        let clock = self.node.access_clock();
         self.note_change(key, WriteAccess::Edit);
         self.load(db, key);
         let (shard, hash) = self.shard(db, key)?;

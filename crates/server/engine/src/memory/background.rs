@@ -66,8 +66,8 @@ impl Node {
 
     /// Returns the room for background work, such as building an index. Starts the evictions that it needs.
     pub fn background_room(&self) -> BackgroundRoom {
-        let (usage, maxmemory) =
-            (self.memory().usage(), self.memory().process().data_limit_bytes());
+        let usage = self.memory().usage();
+        let maxmemory = self.memory().process().data_limit_bytes();
         usage.confirm();
         self.measure_memory();
         // A replica or a loading server must be able to rebuild whatever a primary holds.

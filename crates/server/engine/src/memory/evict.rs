@@ -241,7 +241,8 @@ impl Evictor {
         } else {
             shard.forget_evicted();
         }
-        let (before, pending_before) = (balance(), pending_free_bytes(node));
+        let before = balance();
+        let pending_before = pending_free_bytes(node);
         let recorded = node.persistence().snapshot_queues().bytes();
         let entry = shard.remove(*db, location.hash, key)?;
         node.memory().lazyfree().entry(entry, node.settings().lazyfree_lazy_eviction.get());
@@ -296,7 +297,8 @@ fn budget_us(tenacity: i64) -> u64 {
 impl Worker<'_> {
     /// Makes room for a write within `maxmemory` and the limit of the process. Called before a command, with no shard locked.
     pub(crate) fn enforce_maxmemory(&mut self) -> EvictionResult {
-        let (result, node) = (self.limit_data(), self.node());
+        let result = self.limit_data();
+        let node = self.node();
         match node.room() {
             Room::Enough => result,
             _ if result == EvictionResult::None => result,
@@ -392,7 +394,8 @@ impl Worker<'_> {
     /// Evicts some keys to make room in `store`, if the policy allows it. That frees almost no memory.
     #[cold]
     fn evict_cold_keys(&mut self, store: &dyn ColdStore) {
-        let (node, now_us) = (self.node(), base::clock::monotonic_us());
+        let node = self.node();
+        let now_us = base::clock::monotonic_us();
         // The chunks of a deleted value stay on disk until it is freed and saved, so more evictions might not be needed.
         let is_unknown = store.has_chunks()
             && (node.memory().lazyfree().pending() > 0 || node.data().keyspace().scans() > 0);
@@ -415,7 +418,8 @@ impl Worker<'_> {
 
     /// Evicts keys until `bytes` are freed. Writers wait if the remaining keys may be in shards that other threads hold.
     fn evict(&mut self, bytes: u64) -> EvictionResult {
-        let (node, mut freed) = (self.node(), 0);
+        let node = self.node();
+        let mut freed = 0;
         let result = self.evict_until(|evictor, effects| {
             freed += evictor.evict_one(node, effects)?;
             Some(freed >= bytes)
@@ -434,7 +438,8 @@ impl Worker<'_> {
         &mut self,
         mut evict_one: impl FnMut(&mut Evictor, &mut Effects) -> Option<bool>,
     ) -> EvictionResult {
-        let (node, began_us) = (self.node(), base::clock::monotonic_us());
+        let node = self.node();
+        let began_us = base::clock::monotonic_us();
         let spent_us = || base::clock::monotonic_us().saturating_sub(began_us);
         let budget_us = budget_us(node.settings().maxmemory_eviction_tenacity.get());
         self.effects.begin(node);

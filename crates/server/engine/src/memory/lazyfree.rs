@@ -151,7 +151,8 @@ impl LazyFree {
 
     fn spawn(&self) -> Option<Sender<Item>> {
         let (sender, receiver) = channel();
-        let (settings, counters) = (Arc::clone(&self.settings), Arc::clone(&self.counters));
+        let settings = Arc::clone(&self.settings);
+        let counters = Arc::clone(&self.counters);
         let body = move || {
             place(&[&settings.bio_cpulist]);
             run(&receiver, &counters);

@@ -349,7 +349,8 @@ impl Node {
 
     #[cold]
     fn check_room(&self, is_due: bool) -> Room {
-        let (process, now_us) = (self.memory().process(), base::clock::monotonic_us());
+        let process = self.memory().process();
+        let now_us = base::clock::monotonic_us();
         if is_due || now_us >= process.measured_us.load(Relaxed) + RECHECK_US {
             let was_limited = self.is_memory_limited();
             self.measure_memory();
@@ -364,8 +365,8 @@ impl Node {
         if is_occupied {
             process.occupied_us.store(now_us, Relaxed);
         }
-        let (full_since_us, occupied_us) =
-            (process.full_since_us.load(Relaxed), process.occupied_us.load(Relaxed));
+        let full_since_us = process.full_since_us.load(Relaxed);
+        let occupied_us = process.occupied_us.load(Relaxed);
         match () {
             () if self.memory().defrag().is_urgent() => Room::Soon,
             () if is_occupied && now_us > full_since_us + DRAIN_US_MAX => Room::Occupied,
@@ -391,8 +392,10 @@ impl Node {
 
     /// Measures the resident memory. Near the limit, first releases unused pages and requests defragmentation.
     pub(crate) fn measure_memory(&self) {
-        let (process, levels) = (self.memory().process(), self.levels());
-        let (now_us, estimate) = (base::clock::monotonic_us(), self.memory().usage());
+        let process = self.memory().process();
+        let levels = self.levels();
+        let now_us = base::clock::monotonic_us();
+        let estimate = self.memory().usage();
         if self.active_gates() & gates::LIMITED == 0 && estimate.age_us() > INSPECTION_US {
             estimate.confirm();
         }

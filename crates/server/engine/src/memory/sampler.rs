@@ -151,7 +151,8 @@ impl Sampler {
         }
         self.uses_left = self.uses_left.saturating_sub(1);
         let size = size.min(self.total_weight());
-        let (mut seen, mut empty_runs) = (0, 0);
+        let mut seen = 0;
+        let mut empty_runs = 0;
         while seen < size && empty_runs < EMPTY_RUNS_MAX {
             let Some((shard, db, count)) = self.choose_table(node) else { return seen > 0 };
             let found = self.visit_run(&shard, db, count, &mut visit);
@@ -180,7 +181,9 @@ impl Sampler {
 
     /// Weighs all shards.
     fn count(&mut self, node: &Node) {
-        let (mut weight, mut keys, mut busy) = (0, 0, 0);
+        let mut weight = 0;
+        let mut keys = 0;
+        let mut busy = 0;
         self.cumulative.resize(usize::from(SHARD_COUNT), 0);
         for (index, cumulative) in (0..SHARD_COUNT).zip(&mut self.cumulative) {
             // One command may hold most of the shards.
@@ -211,7 +214,8 @@ impl Sampler {
             let point = self.below(self.total_weight())?;
             let index = self.cumulative.partition_point(|&weight| weight <= point);
             let Some(shard) = lock_briefly(node, u16::try_from(index).ok()?) else { continue };
-            let (mut chosen, mut total) = (None, 0);
+            let mut chosen = None;
+            let mut total = 0;
             for (db, count) in self.population.tables(&shard) {
                 let weight = count.max(self.run_len);
                 total += weight;
@@ -236,8 +240,10 @@ impl Sampler {
         visit: &mut impl FnMut(DbId, StoredEntry<'_>),
     ) -> usize {
         let Some(first) = shard.random(db, &mut self.random) else { return 0 };
-        let (mut cursor, len) = (Keyspace::hash(first.key()), count.min(self.run_len));
-        let (mut has_started, mut found) = (false, 0);
+        let mut cursor = Keyspace::hash(first.key());
+        let len = count.min(self.run_len);
+        let mut has_started = false;
+        let mut found = 0;
         for _ in 0..BUCKETS_SAMPLED {
             cursor = shard.scan(db, cursor, |entry| {
                 has_started |= entry.is_same(first);

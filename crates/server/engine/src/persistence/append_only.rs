@@ -290,7 +290,8 @@ impl AppendOnly {
         let durable = (status.is_listed && is_current()).then_some(status.synced);
         status.is_lost &= durable.is_none();
         let has_advanced = std::mem::replace(&mut status.durable, durable) < durable;
-        let (is_lost, refuses) = (status.is_lost, status.error.is_some());
+        let is_lost = status.is_lost;
+        let refuses = status.error.is_some();
         drop(status);
         if let Some(durable) = durable.filter(|_| has_advanced) {
             self.report_durable(durable);

@@ -261,7 +261,8 @@ mod tests {
     #[test]
     fn cron_schedule_triggers_a_save_when_due() {
         const MINUTE: u64 = 60_000;
-        let (saves, hourly) = (Saves::new(), Arc::from(&b"30 * * * *"[..]));
+        let saves = Saves::new();
+        let hourly = Arc::from(&b"30 * * * *"[..]);
         let minutes = |count: u64| Millis(count * MINUTE);
         let triggers = |text: &Arc<[u8]>, now: Millis| {
             saves.set_schedule(text, now);

@@ -66,7 +66,8 @@ impl Worker<'_> {
         (failed, reply_bytes): (bool, usize),
     ) {
         session.info.count_command();
-        let (bytes_in, bytes_out) = (request.span_bytes() as u64, reply_bytes as u64);
+        let bytes_in = request.span_bytes() as u64;
+        let bytes_out = reply_bytes as u64;
         let shares = mem::take(&mut self.timing.shares);
         let earlier = match self.timing.sharers {
             Some((earlier, calls)) if earlier.index == command.index => calls,

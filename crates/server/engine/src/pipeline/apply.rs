@@ -136,11 +136,13 @@ impl Worker<'_> {
         batch: &RequestBatch,
         input: &[u8],
     ) -> Result<(), String> {
-        let (keyspace, mut reply) = (self.node.data().keyspace(), Vec::new());
+        let keyspace = self.node.data().keyspace();
+        let mut reply = Vec::new();
         self.start_clock();
         let result = batch.pending.iter().enumerate().try_for_each(|(at, pending)| {
             batch.prefetch(at, keyspace);
-            let (request, prepared) = (batch.request(pending, input), &pending.prepared);
+            let request = batch.request(pending, input);
+            let prepared = &pending.prepared;
             let apply = AssertUnwindSafe(|| {
                 if let Some(command) = prepared.command {
                     self.begin_timing(command, prepared.next_is_same);
@@ -351,7 +353,8 @@ impl Worker<'_> {
         }
         let db =
             values::string::parse_i64(request.argument(1)).and_then(|db| u32::try_from(db).ok());
-        let (layout, databases) = (self.node.db_layout(), self.node.databases());
+        let layout = self.node.db_layout();
+        let databases = self.node.databases();
         let exists = |db: &DbId| match db.kind() {
             DbKind::Client => db.number() < databases,
             DbKind::Staged | DbKind::Internal(_) => true,
@@ -460,7 +463,8 @@ fn runs_script(prepared: &PreparedRequest) -> bool {
 
 /// Returns whether the requests need the entire keyspace, and the shards of their keys.
 fn shards_of(requests: &[(Request<'_>, PreparedRequest)]) -> (bool, SmallVec<[u16; 8]>) {
-    let (mut all, mut shards) = (false, SmallVec::new());
+    let mut all = false;
+    let mut shards = SmallVec::new();
     for (request, prepared) in requests {
         let Some(command) = prepared.command else { continue };
         all |= command.scope_of(*request) == Scope::All;

@@ -70,7 +70,8 @@ pub(super) fn lock_and_prefetch<'a, 'k>(
     db: DbId,
     keys: impl Iterator<Item = &'k [u8]>,
 ) -> Option<LockSet<'a>> {
-    let (mut shards, mut first) = (SmallVec::new(), SmallVec::<[_; PREFETCHED_KEYS_MAX]>::new());
+    let mut shards = SmallVec::new();
+    let mut first = SmallVec::<[_; PREFETCHED_KEYS_MAX]>::new();
     for location in keys.map(KeyLocation::of) {
         shards.push(location.shard());
         if first.len() < PREFETCHED_KEYS_MAX {
@@ -155,7 +156,8 @@ impl RequestBatch {
     ) {
         let first = self.ranges.len();
         self.ranges.extend_from_slice(arguments.ranges());
-        let (is_inline, is_canonical) = (arguments.is_inline(), arguments.is_canonical());
+        let is_inline = arguments.is_inline();
+        let is_canonical = arguments.is_canonical();
         let base = if is_inline {
             let base = self.inline_bytes.len();
             self.inline_bytes.extend_from_slice(arguments.bytes(&[]));
@@ -258,8 +260,8 @@ impl RequestBatch {
         if !at.is_multiple_of(RECORDED_WRITES) || self.pending.len() < at + 4 {
             return;
         }
-        let (keyspace, mut keys) =
-            (node.data().keyspace(), SmallVec::<[_; RECORDED_WRITES]>::new());
+        let keyspace = node.data().keyspace();
+        let mut keys = SmallVec::<[_; RECORDED_WRITES]>::new();
         for pending in self.pending.iter().skip(at).take(RECORDED_WRITES) {
             let PreparedRequest { command, key_index, location, .. } = pending.prepared;
             if key_index > 0 && command.is_some_and(|one| one.flags.has(Flag::Write)) {

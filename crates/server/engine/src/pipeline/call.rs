@@ -63,14 +63,16 @@ impl Call<'_, '_> {
         first: Option<(&[u8], KeyLocation)>,
     ) -> Outcome {
         let start = self.reply.len();
-        let (node, now) = (self.worker.node, self.worker.now);
+        let node = self.worker.node;
+        let now = self.worker.now;
         let session = &mut *self.session;
         let is_monitored = node.connections().monitors().any() && !session.served;
         self.worker.effects.begin(node);
         // Earlier changes of the transaction are not in the log yet either.
         let changes = command.may_change || self.worker.effects.has_unlogged_changes();
         let guard = PanicGuard::new(node, &command.full_name, changes);
-        let (db, protocol) = (session.db, session.protocol);
+        let db = session.db;
+        let protocol = session.protocol;
         let mut outcome = Outcome::Done;
         let budget = Budget::new(node, session, command);
         let mut cx = Context {
@@ -227,7 +229,8 @@ impl Call<'_, '_> {
 
     /// Registers a poll link whose pop has found nothing. Otherwise passes on its turns for the queues that it has not reached.
     fn note_poll(&mut self, command: &'static CommandEntry, request: Request<'_>) {
-        let (db, keys) = (self.session.db, command.keys(request).map(|(_, key)| key));
+        let db = self.session.db;
+        let keys = command.keys(request).map(|(_, key)| key);
         if self.worker.effects.dirty() == 0 {
             let waiters = self.worker.node.connections().waiters();
             waiters.add_poller(keys.map(|key| (db, key.into())), self.session.info.id);

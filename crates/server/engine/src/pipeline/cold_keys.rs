@@ -327,7 +327,8 @@ impl Call<'_, '_> {
         request: Request<'_>,
         first: Option<(&[u8], KeyLocation)>,
     ) -> Outcome {
-        let (node, db) = (self.worker.node, self.session.db);
+        let node = self.worker.node;
+        let db = self.session.db;
         if node.tier().is_none() || command.may_change || self.program.is_some() {
             return self.run_any(command, request, first);
         }

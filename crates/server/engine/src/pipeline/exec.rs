@@ -125,7 +125,8 @@ impl Call<'_, '_> {
     /// Runs the transaction, whose keys have been prepared.
     pub(super) fn exec(&mut self, command: &'static CommandEntry, request: Request<'_>) -> Outcome {
         let nothing = Request::new(&[], &[]);
-        let (start, began_us) = (self.reply.len(), self.worker.clock_us);
+        let start = self.reply.len();
+        let began_us = self.worker.clock_us;
         let asks_until = self.session.asks_until;
         let db = self.session.db;
         let queue = transaction::take_queue(self.session).unwrap_or_default();
@@ -262,8 +263,8 @@ impl Call<'_, '_> {
         command: &'static CommandEntry,
         queue: &Queue,
     ) -> Result<Outcome, Shortage> {
-        let (start, budget) =
-            (self.reply.len(), Budget::new(self.worker.node, self.session, command));
+        let start = self.reply.len();
+        let budget = Budget::new(self.worker.node, self.session, command);
         Writer::new(self.reply, self.session.protocol).array(queue.requests.len());
         self.worker.effects.begin_transaction();
         if queue.writes && queue.len_bytes > UNRESERVED_REQUEST_BYTES {
@@ -340,10 +341,8 @@ impl Call<'_, '_> {
         if self.session.info.login.is_free() {
             return true;
         }
-        let (accounts, acl_request) = (
-            self.worker.node.connections().accounts(),
-            command.acl_request(request, self.worker.node, self.session.db),
-        );
+        let accounts = self.worker.node.connections().accounts();
+        let acl_request = command.acl_request(request, self.worker.node, self.session.db);
         let permitted = accounts.permit(self.session, acl_request, Context::Multi);
         let Err(denial) = permitted else { return true };
         let reason = match denial {

@@ -223,7 +223,8 @@ impl Context<'_> {
     /// # Errors
     /// Returns an error if a write cannot be confirmed.
     pub fn forward_wait(&mut self, request: Request<'_>) -> Result<bool, CommandError> {
-        let (info, has_forwarded) = (&self.session.info, self.has_remote_writes());
+        let info = &self.session.info;
+        let has_forwarded = self.has_remote_writes();
         if !self.may_block() {
             // A link does not have the positions of its client's earlier writes.
             let is_unknown = has_forwarded || info.has(ClientFlag::Forwarder);
@@ -297,7 +298,8 @@ fn primary_fallback(node: &Node, session: &Session) -> Fallback {
 
 /// Tracks the keys of a read before it is sent to the primary, so that the replication stream invalidates every later change.
 fn note_reads(case: &Admission<'_>) {
-    let (connections, info) = (case.node.connections(), &case.session.info);
+    let connections = case.node.connections();
+    let info = &case.session.info;
     if info.tracks(tracking::flag::ON) && !case.command.flags.has(Flag::Write) {
         let keys = all_named(case).map(|(key, _)| key);
         connections.tracking().note_reads(connections.clients(), info, keys);
@@ -333,8 +335,8 @@ fn invalidate_own_writes(case: &Admission<'_>) {
 fn plan_in_cluster(case: &Admission<'_>, legacy: Option<&CommandError>) -> Plan {
     let Admission { node, session, command, .. } = *case;
     let refuse = |error: CommandError| Plan::Refuse(legacy.cloned().unwrap_or(error));
-    let (forwarding, runs_queued) =
-        (command.command.spec.forwarding, command.flags.has(Flag::RunsQueued));
+    let forwarding = command.command.spec.forwarding;
+    let runs_queued = command.flags.has(Flag::RunsQueued);
     if session.is_subscriber_only() {
         return refuse(CommandError::Subscribed(command.full_name.clone()));
     }

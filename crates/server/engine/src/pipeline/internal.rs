@@ -45,7 +45,8 @@ impl InternalClient {
         let mut session = Session::internal(node);
         session.db = db;
         let request = OwnedRequest::from_arguments(arguments.iter().map(Vec::as_slice));
-        let (mut reply, deadline) = (Vec::new(), clock::monotonic() + TIMEOUT);
+        let mut reply = Vec::new();
+        let deadline = clock::monotonic() + TIMEOUT;
         loop {
             worker.enter();
             let prepared = prepare(node.table(), request.request());

@@ -186,7 +186,8 @@ impl Call<'_, '_> {
         command: &'static CommandEntry,
         request: Request<'_>,
     ) -> Result<(), Obstacle> {
-        let (node, db) = (self.worker.node, Some(self.session.db));
+        let node = self.worker.node;
+        let db = Some(self.session.db);
         let locked = match path {
             _ if self.locks.is_all() => Ok(()),
             ExecutionPath::Handoff | ExecutionPath::ScriptThread => Ok(()),

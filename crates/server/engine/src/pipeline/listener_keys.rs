@@ -41,7 +41,8 @@ impl ListenerKeys<'_, '_> {
 
     /// Runs a write command of another primary that edits `key`, as a replica would. Returns whether it succeeded.
     pub fn run(&mut self, (db, key): (DbId, &[u8]), request: &OwnedRequest) -> bool {
-        let (request, mut reply) = (request.request(), Vec::new());
+        let request = request.request();
+        let mut reply = Vec::new();
         let prepared = prepare(self.worker.node.table(), request);
         let Ok(command) = admissible(&prepared, request) else { return false };
         if command.edited_key(request) != Some(key) {
@@ -136,7 +137,8 @@ impl<'n> Worker<'n> {
         shards: &mut SmallVec<[u16; 8]>,
         commands: &[(DbId, OwnedRequest)],
     ) -> Option<LockSet<'n>> {
-        let (data, mut locks) = (self.node.data(), LockSet::none(self.node.data().keyspace()));
+        let data = self.node.data();
+        let mut locks = LockSet::none(self.node.data().keyspace());
         if let [shard] = shards[..] {
             locks = LockSet::wait_for_one(data.keyspace(), shard);
         } else {

@@ -41,7 +41,8 @@ impl Context<'_> {
                 .reserve_keys(serialized_keys.iter().map(|serialized| &*serialized.key));
         }
         self.session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
-        let (began_us, as_primary) = (base::clock::monotonic_us(), !self.node.role().is_replica());
+        let began_us = base::clock::monotonic_us();
+        let as_primary = !self.node.role().is_replica();
         let migration = Migration { target, serialized_keys, waiting, began_us, as_primary };
         self.session.leaving = Some(Box::new(migration));
     }

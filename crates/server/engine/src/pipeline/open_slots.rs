@@ -40,7 +40,8 @@ impl Call<'_, '_> {
                 node.data().reservations().holds_any_key(names.iter().map(|name| &**name))
             });
         }
-        let (mut found, now) = (KeyPresence::default(), base::clock::unix());
+        let mut found = KeyPresence::default();
+        let now = base::clock::unix();
         for name in &names {
             let location = KeyLocation::of(name);
             let entry = self

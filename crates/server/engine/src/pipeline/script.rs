@@ -251,7 +251,8 @@ impl Call<'_, '_> {
         let mut interpreter = std::mem::take(&mut self.worker.interpreter);
         let reach = SlotScope::of(flags, keys);
         let script = (&**program, request, first);
-        let (start, budget) = (self.reply.len(), Budget::for_script(node, command));
+        let start = self.reply.len();
+        let budget = Budget::for_script(node, command);
         let ran =
             self.interpret(&mut interpreter, script, (only_reads, reach), (keys, args), &budget);
         if let (Ok(_) | Err(Halt::Shortage(_)), Err(limit)) = (&ran, budget.status()) {
@@ -419,8 +420,8 @@ impl Call<'_, '_> {
         }
         // The duration of the script includes its commands.
         self.worker.clock_us = began_us;
-        let (failed, reply_bytes) =
-            (matches!(self.reply.get(start), Some(b'-' | b'!')), self.reply.len() - start);
+        let failed = matches!(self.reply.get(start), Some(b'-' | b'!'));
+        let reply_bytes = self.reply.len() - start;
         self.worker.account(self.session, command, request, (failed, reply_bytes));
         if self.worker.node.telemetry().counts_slots() && is_request {
             let slot = touched.or_else(|| Node::slot_of(command, request));

@@ -38,7 +38,8 @@ impl<'n> Worker<'n> {
         // The command may have taken a long time.
         self.now = base::clock::unix();
         while let Some(key) = self.effects.next_ready(self.node) {
-            let (mut last, mut is_deferred) = (0, false);
+            let mut last = 0;
+            let mut is_deferred = false;
             while let Some((ticket, waiting)) =
                 self.node.connections().waiters().next_of_key(&key, last)
             {
@@ -178,7 +179,8 @@ impl<'n> Worker<'n> {
         if !locks.extend(&shards) {
             return ServeResult::Deferred;
         }
-        let (location, now) = (KeyLocation::of(&key.1), self.now);
+        let location = KeyLocation::of(&key.1);
+        let now = self.now;
         let shard = locks.shard(location.shard());
         let entry = shard.and_then(|shard| shard.find(key.0, location.hash, &key.1));
         let entry = entry.filter(|entry| entry.is_live(now));
@@ -189,7 +191,8 @@ impl<'n> Worker<'n> {
                 Some(_) => {}
             }
         }
-        let (mut session, mut reply) = (Session::for_waiter(waiting), Vec::new());
+        let mut session = Session::for_waiter(waiting);
+        let mut reply = Vec::new();
         let mut call = self.call(&mut session, locks, exclusive, &mut reply);
         match call.prepare_keys(ExecutionPath::Waiter, command, request) {
             Ok(()) => {}

@@ -22,7 +22,8 @@ impl Worker<'_> {
         command: &CommandEntry,
         out: &mut Vec<u8>,
     ) -> Option<Outcome> {
-        let (node, now) = (self.node, base::clock::monotonic());
+        let node = self.node;
+        let now = base::clock::monotonic();
         let is_watching = command.flags.has(Flag::RunsQueued) && session.watched.is_some();
         let is_announced = session.info.is_leaving()
             || node.role().pause().is_forwarding(now)

@@ -65,7 +65,8 @@ const COMMANDS: [&Command; 11] =
     [&PUT, &TAKE, &UNTIL, &BOOM, &BOOM_READ, &BOOM_ALL, &CHECK, &SEND, &COPY, &MULTI, &EXEC];
 
 fn put(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, value) = (args.key()?, args.bytes()?);
+    let key = args.key()?;
+    let value = args.bytes()?;
     cx.keys.put_string(key, value, None);
     cx.effects.changed(cx.keys.db, key, crate::effects::Event::Set);
     cx.reply.ok();
@@ -81,7 +82,8 @@ fn take(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn until(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (key, at) = (args.key()?, args.integer()?);
+    let key = args.key()?;
+    let at = args.integer()?;
     cx.keys.set_expire_at(key, Some(Millis(at.unsigned_abs())));
     cx.effects.changed(cx.keys.db, key, crate::effects::Event::Expire);
     cx.reply.ok();
@@ -221,7 +223,9 @@ fn unserved_waiter_stays_blocked_unless_disconnected() {
     let owned = OwnedRequest::from_arguments([&b"take"[..], b"k"]);
     let keys: &[&[u8]] = &[b"k"];
     let waits = || {
-        let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
+        let timeout = None;
+        let on_timeout = TimeoutReply::Null;
+        let request = None;
         let wait = Wait {
             keys,
             kind: None,
@@ -248,7 +252,9 @@ fn waiter_added_before_the_shard_lock_sees_key_removal() {
     client.worker.effects.begin(&node);
     let command = node.table().find(b"take").expect("a command");
     let owned = OwnedRequest::from_arguments([&b"take"[..], b"k"]);
-    let (timeout, on_timeout, request) = (None, TimeoutReply::Null, None);
+    let timeout = None;
+    let on_timeout = TimeoutReply::Null;
+    let request = None;
     let wait = Wait {
         keys: &[b"k"],
         kind: None,
@@ -498,8 +504,8 @@ fn speculative_call_can_be_rolled_back() {
     let before = look();
     for is_taken_back in [true, false] {
         client.worker.enter();
-        let (mut locks, mut reply) =
-            (LockSet::one(node.data().keyspace(), shard).expect("free"), vec![]);
+        let mut locks = LockSet::one(node.data().keyspace(), shard).expect("free");
+        let mut reply = vec![];
         let mut call = client.worker.call(&mut client.session, &mut locks, None, &mut reply);
         let trial = call.speculate();
         for line in ["put {k} w", "until {k} 99999999999999", "take {k}gone", "put {k}new v"] {

@@ -79,7 +79,9 @@ mod tests {
 
     /// Runs 3,000 steps of 100 microseconds. Returns the number of yields and the total time.
     fn simulate(yield_us: u64) -> (u64, u64) {
-        let (now_us, mut yields, mut yielder) = (Cell::new(0), 0, Yielder::default());
+        let now_us = Cell::new(0);
+        let mut yields = 0;
+        let mut yielder = Yielder::default();
         for _ in 0..3_000 {
             now_us.set(now_us.get() + 100);
             let yield_now = || {

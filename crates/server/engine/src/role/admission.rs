@@ -14,7 +14,9 @@ use keyspace::Exclusive;
 impl Node {
     /// Returns the admission checks that the role and the pauses activate.
     pub(crate) fn role_gates(&self) -> u32 {
-        let (role, state, now) = (self.role(), self.role().state(), base::clock::monotonic());
+        let role = self.role();
+        let state = self.role().state();
+        let now = base::clock::monotonic();
         let of_duty = match state.duty {
             Duty::Primary => self.primary_gates(now),
             Duty::Replica(_) | Duty::Detached => self.replica_gates(now),
@@ -40,7 +42,9 @@ impl Node {
     }
 
     fn primary_gates(&self, now: Millis) -> u32 {
-        let (role, settings, failure) = (self.role(), self.settings(), self.data().failure());
+        let role = self.role();
+        let settings = self.settings();
+        let failure = self.data().failure();
         let has_few_replicas = settings.min_replicas_max_lag.get() > 0
             && (role.replication.good_replicas() as u64) < settings.min_replicas_to_write.count();
         when(self.has_snapshot_error(), gates::DISK)
@@ -59,7 +63,8 @@ impl Node {
     }
 
     fn replica_gates(&self, now: Millis) -> u32 {
-        let (role, settings) = (self.role(), self.settings());
+        let role = self.role();
+        let settings = self.settings();
         let forwards = settings.replica_forward.get()
             || settings.has_endpoint()
             || role.pause.is_forwarding(now);

@@ -148,7 +148,8 @@ impl Barrier {
     /// Decides about a reply at the monotonic time `now`. After [`Release::Wait`], the event loops are woken when that
     /// may have changed.
     pub(super) fn check(&self, hold: Hold, now: Millis) -> Release {
-        let (offset, needs_commit) = (hold.offset.0, hold.tenure != 0);
+        let offset = hold.offset.0;
+        let needs_commit = hold.tenure != 0;
         // The order of the loads ensures that the progress of a new tenure or generation never counts for this one.
         let is_beyond_commit = || self.committed().0 < offset.max(1);
         let is_abandoned =

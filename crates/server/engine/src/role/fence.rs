@@ -252,7 +252,8 @@ mod tests {
 
     #[test]
     fn clients_are_blocked_if_the_sentinel_was_paused_too() {
-        let (fence, at) = (Fence::default(), |ms: u64| Millis(1_000_000 + ms));
+        let fence = Fence::default();
+        let at = |ms: u64| Millis(1_000_000 + ms);
         assert!(!fence.begin(at(0)), "there is no sentinel");
         fence.confirm(at(0));
         assert!(!fence.begin(at(500)), "one command took long");

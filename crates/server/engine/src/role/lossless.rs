@@ -164,7 +164,8 @@ mod tests {
     fn a_commit_needs_two_disks_in_the_same_history() {
         let id = |digit| RunId::parse(&[digit; 40]).unwrap();
         let voter = |digit| quorum::Voter { id: id(digit), address: base::HostPort::new("h", 1) };
-        let (at, voters) = (Offset(100), b"abc".map(voter).into());
+        let at = Offset(100);
+        let voters = b"abc".map(voter).into();
         let marker = Arc::new(Marker { at, ..Marker::new(id(b'0'), 1, voters) });
         let tenure = Some(Tenure { start: (id(b'a'), at), replid: id(b'1'), marker });
         let mut inputs = CommitInputs { tenure, acks: None };

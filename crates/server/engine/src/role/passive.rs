@@ -76,7 +76,8 @@ impl Node {
         exclusive: &Exclusive<'_>,
         state: RegionState,
     ) -> Result<(), RegionError> {
-        let (role, before) = (self.role(), self.role().standby.state());
+        let role = self.role();
+        let before = self.role().standby.state();
         if before == state && !role.standby.status().is_unsaved {
             return Ok(());
         }
@@ -164,7 +165,8 @@ impl Node {
         if !self.role().standby.is_regional() || !self.originates() {
             return;
         }
-        let (before, mut change) = (self.data().slots().routes(), SlotChange::default());
+        let before = self.data().slots().routes();
+        let mut change = SlotChange::default();
         for slot in 0..SLOTS {
             match (before.owner(slot) == Owner::Me, after.owner(slot)) {
                 (false, Owner::Me) => change.gained.insert(slot),
@@ -213,8 +215,10 @@ impl Node {
                 state.link.fault.clone().filter(|_| state.link.state != LinkState::Sync),
             )
         };
-        let (applied, is_up) = (self.role().log.end(), replication.is_link_up());
-        let (now, status) = (base::clock::monotonic(), self.role().standby.status());
+        let applied = self.role().log.end();
+        let is_up = replication.is_link_up();
+        let now = base::clock::monotonic();
+        let status = self.role().standby.status();
         LinkReport {
             error: status.error.clone().or(fault.filter(|_| source.is_some() && !is_up)),
             source,
@@ -234,9 +238,12 @@ impl Node {
             own.map(|shard| shard.slots.clone()).unwrap_or_default()
         };
         // The state comes first: the offset of a passive region is then final.
-        let (region, before) = (role.standby.state(), shards());
+        let region = role.standby.state();
+        let before = shards();
         let state = role.replication.state();
-        let (history, offset, local) = (state.history(), role.log.end(), role.local());
+        let history = state.history();
+        let offset = role.log.end();
+        let local = role.local();
         let replicas = state.replicas.iter().filter_map(ReplicaRow::candidate);
         let replicas: Vec<_> = replicas.map(|one| HostPort::new(one.host, one.port)).collect();
         drop(state);

@@ -108,7 +108,9 @@ impl ReplicaRow {
 
     /// Returns the replica as a failover target, or `None` if it cannot be promoted.
     pub(crate) fn candidate(&self) -> Option<Candidate<'_>> {
-        let (host, port, is_online) = (self.host.as_str(), self.port, self.is_online());
+        let host = self.host.as_str();
+        let port = self.port;
+        let is_online = self.is_online();
         is_promotable(host, port).then_some(Candidate { host, port, is_online, acked: self.offset })
     }
 }

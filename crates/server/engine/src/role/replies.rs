@@ -57,7 +57,8 @@ impl Node {
     /// Returns the hold that covers everything that commands have read so far, or `None` if no read has to wait.
     #[inline]
     pub fn hold_for_reads(&self) -> Option<Hold> {
-        let (barrier, tenure) = (&self.role().barrier, self.role().barrier.tenure());
+        let barrier = &self.role().barrier;
+        let tenure = self.role().barrier.tenure();
         (tenure != 0 || barrier.orders_reads()).then(|| self.hold_at_end(tenure))
     }
 

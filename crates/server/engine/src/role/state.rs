@@ -275,7 +275,8 @@ mod tests {
 
     #[test]
     fn every_reachable_transition_is_safe() {
-        let (mut states, mut visited) = (vec![State::default()], 0);
+        let mut states = vec![State::default()];
+        let mut visited = 0;
         while let Some(before) = states.get(visited).cloned() {
             visited += 1;
             for event in events() {

@@ -84,7 +84,8 @@ impl Node {
         exclusive: Option<&Exclusive<'_>>,
         event: &Event,
     ) -> Result<(), RoleError> {
-        let (role, is_clustered) = (self.role(), self.data().slots().is_on());
+        let role = self.role();
+        let is_clustered = self.data().slots().is_on();
         let before = role.state();
         let after = before.next(event, is_clustered)?;
         // A staging node has no link, no history and no clients.

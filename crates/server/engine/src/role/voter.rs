@@ -43,13 +43,15 @@ impl Node {
     pub fn quorum_facts(&self) -> Facts {
         let role = self.role();
         let state = role.replication.state();
-        let (replid, replication_group, epoch) =
-            (state.history().replid, state.group(), state.epoch());
+        let replid = state.history().replid;
+        let replication_group = state.group();
+        let epoch = state.epoch();
         let is_down = role.is_replica() && !matches!(state.link.state, LinkState::Sync);
         let link_fault = state.link.fault.clone().filter(|_| is_down);
         drop(state);
         let file = self.persistence().append_only().status();
-        let (durable, file_fault) = (file.durable, file.error.clone());
+        let durable = file.durable;
+        let file_fault = file.error.clone();
         drop(file);
         let acks = role.lossless.inputs.lock().acks(replid).to_vec();
         Facts {
@@ -163,7 +165,8 @@ impl Node {
 
     /// Makes the node a replica of `primary`, or with `None` a replica whose log does not change.
     pub fn follow_voter(&self, exclusive: &Exclusive<'_>, primary: Option<&Primary>) {
-        let (role, address) = (self.role(), primary.map(|primary| primary.address.clone()));
+        let role = self.role();
+        let address = primary.map(|primary| primary.address.clone());
         // A new connection replaces one that a partition may have broken. A full sync has its own timeout.
         let continues = role.local() == super::LocalRole::Replica(address.clone())
             && (primary.is_none() || role.replication.state().link.state == LinkState::Sync);
@@ -254,7 +257,8 @@ impl Node {
 
     /// Ends the tenure, if there is one. With `is_complete`, all its replies may be sent.
     fn close_tenure(&self, is_complete: bool) {
-        let (barrier, mut inputs) = (&self.role().barrier, self.role().lossless.inputs.lock());
+        let barrier = &self.role().barrier;
+        let mut inputs = self.role().lossless.inputs.lock();
         if inputs.tenure.take().is_some() && is_complete {
             barrier.publish_commit(Offset(u64::MAX));
             barrier.publish_lease(Millis(u64::MAX));
@@ -293,7 +297,8 @@ impl Node {
 
     /// Performs a switchover from a lossless primary, and waits until its clients can find the new one.
     pub fn resign_for_shutdown(&self, is_aborted: &dyn Fn() -> bool) {
-        let (role, began) = (self.role(), base::clock::monotonic());
+        let role = self.role();
+        let began = base::clock::monotonic();
         let Some(service) = self.services().lossless() else { return };
         if !role.is_voter() || role.is_replica() || role.lossless.status().in_sync < 2 {
             return;
@@ -314,8 +319,8 @@ impl Node {
 
     /// Publishes the status of the state machine, which decides whether commands are rejected for lack of a primary.
     pub fn publish_quorum(&self, status: Status) {
-        let (has_primary, is_stalled) =
-            (status.primary.is_some() && !status.is_read_only, status.is_stalled);
+        let has_primary = status.primary.is_some() && !status.is_read_only;
+        let is_stalled = status.is_stalled;
         // A log that has the primary's marker is a prefix of the primary's log.
         let is_current = |marker: Arc<Marker>| {
             matches!(status.membership, Membership::Member { group, .. } if group == marker.group)
@@ -389,7 +394,8 @@ impl Node {
     /// Returns the offset after which the log must be dropped before the node replicates, if there is one. Each request is
     /// returned once.
     pub fn take_truncation(&self, _exclusive: &Exclusive<'_>) -> Option<Offset> {
-        let (role, request) = (self.role(), self.role().lossless.truncation.lock().take());
+        let role = self.role();
+        let request = self.role().lossless.truncation.lock().take();
         let Membership::Member { group, .. } = role.lossless.membership() else { return None };
         let own = Position::of(group, role.lossless.records().marker.as_deref(), role.log.end());
         request.filter(|(from, _)| *from == own).map(|(_, end)| end)

@@ -381,7 +381,8 @@ mod tests {
             let libraries = functions.libraries();
             libraries.codes().map(|code| String::from_utf8_lossy(code).into_owned()).collect()
         };
-        let (one, other) = ("#!lua name=a\n1", "#!lua name=b\n");
+        let one = "#!lua name=a\n1";
+        let other = "#!lua name=b\n";
         let again = "#!lua name=a\n2";
         let check = |words: &[&[u8]], is_done: bool, left: &[&str]| {
             assert_eq!(apply(&functions, words).is_ok(), is_done, "{words:?}");

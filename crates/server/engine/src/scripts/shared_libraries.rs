@@ -32,7 +32,8 @@ fn run(functions: &Functions, name: &[u8], arguments: &[&[u8]], installation: &m
 
 /// Returns the definitions that are stored but cannot run.
 fn unusable(functions: &Functions) -> Vec<Vec<u8>> {
-    let (stored, usable) = (functions.libraries(), functions.descriptions());
+    let stored = functions.libraries();
+    let usable = functions.descriptions();
     let usable: BTreeSet<&[u8]> = usable.iter().map(|library| &library.name[..]).collect();
     stored
         .iter()
@@ -52,7 +53,8 @@ impl DefinitionSource for Functions {
     }
 
     fn install(&self, _keyspace: &Keyspace, contents: &Contents) -> Installation {
-        let (old, mut installation) = (self.contents(), Installation::default());
+        let old = self.contents();
+        let mut installation = Installation::default();
         let (loaded, deleted): (Vec<_>, Vec<_>) =
             differences(&old, contents).partition(|name| contents.contains_key(*name));
         for name in deleted {

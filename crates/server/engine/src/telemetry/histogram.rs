@@ -154,7 +154,10 @@ impl Distribution {
     /// Returns the cumulative distribution as pairs of microseconds and count, one for each power of two at which the
     /// count increases.
     pub fn cumulative(&self) -> Vec<(u64, u64)> {
-        let (mut pairs, mut seen, mut from, mut level) = (Vec::new(), 0, 0, LEVEL_NS);
+        let mut pairs = Vec::new();
+        let mut seen = 0;
+        let mut from = 0;
+        let mut level = LEVEL_NS;
         while seen < self.total {
             let last = if level > LONGEST_NS { BUCKETS - 1 } else { bucket_of(level) };
             let step: u64 = self.counts.iter().take(last + 1).skip(from).sum();

@@ -17,7 +17,8 @@ pub struct Reading {
 impl Reading {
     /// Reads the counters of `node`, whose process has used `cpu_ms` of CPU time. O(commands).
     pub fn of(node: &Node, cpu_ms: u64) -> Reading {
-        let (stats, mut latency) = (node.telemetry().stats(), Distribution::default());
+        let stats = node.telemetry().stats();
+        let mut latency = Distribution::default();
         // Monitoring commands, such as those of the console, would dominate the percentiles of a quiet node.
         let flags = [Flag::Write, Flag::ReadOnly, Flag::RunsScript];
         for command in node
@@ -70,21 +71,17 @@ mod tests {
 
     #[test]
     fn a_sample_covers_only_its_period_and_old_samples_are_dropped() {
-        let (node, histogram, history) = (
-            Node::new(std::sync::Arc::default(), &[], 1),
-            Histogram::default(),
-            History::default(),
-        );
+        let node = Node::new(std::sync::Arc::default(), &[], 1);
+        let histogram = Histogram::default();
+        let history = History::default();
         let reading = |at_us, counters, micros| {
             let mut latency = Distribution::default();
             histogram.record(micros, 100);
             latency.add(&histogram);
             Reading { at_us, counters, latency }
         };
-        let (before, now) = (
-            reading(0, [100, 0, 0, 0, 7, 9], 9000),
-            reading(5_000_000, [600, 2500, 50, 5, 10, 0], 20),
-        );
+        let before = reading(0, [100, 0, 0, 0, 7, 9], 9000);
+        let now = reading(5_000_000, [600, 2500, 50, 5, 10, 0], 20);
         (0..2000).for_each(|time_s| history.add(sample(&node, time_s, &before, &now)));
         let [time_s, commands, p50, p99, _, cpu, _, received, sent, hits, misses, _] =
             history.newest(1)[0];

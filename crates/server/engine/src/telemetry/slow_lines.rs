@@ -42,7 +42,8 @@ impl SlowLines {
     /// Queues an entry. Never blocks.
     pub(crate) fn add(&self, line: SlowLine) {
         let queue = self.queue.get_or_init(|| {
-            let ((sender, lines), dropped) = (mpsc::sync_channel(QUEUED_MAX), Arc::clone(&self.dropped));
+            let (sender, lines) = mpsc::sync_channel(QUEUED_MAX);
+            let dropped = Arc::clone(&self.dropped);
             if let Err(error) = thread::spawn("slow-log", OnPanic::ExitThread, move || write_all(&lines, &dropped)) {
                 tracing::error!("Cannot start the thread that logs slow commands: {error}. Check the process limits");
             }

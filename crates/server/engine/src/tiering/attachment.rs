@@ -43,7 +43,8 @@ impl ColdStore for Attachment {
     }
 
     fn request_counted_memory(&self) -> bool {
-        let (drained, ok) = (Status::Drained as u8, Status::Ok as u8);
+        let drained = Status::Drained as u8;
+        let ok = Status::Ok as u8;
         let _if_drained = self.tier.status.compare_exchange(drained, ok, Relaxed, Relaxed);
         self.request_memory()
     }
@@ -76,7 +77,8 @@ impl ColdStore for Attachment {
     }
 
     fn key_evicted(&self) {
-        let (full, ok) = (Status::DiskFull as u8, Status::Ok as u8);
+        let full = Status::DiskFull as u8;
+        let ok = Status::Ok as u8;
         let _if_full = self.tier.status.compare_exchange(full, ok, Relaxed, Relaxed);
     }
 

@@ -38,7 +38,8 @@ impl GrowingValues {
             return Ok((0, false));
         }
         let Some((key, mut cursor)) = self.0.pop_front() else { return Ok((0, false)) };
-        let (mut writer, mut freed) = (ValueWriter::new(tier, node), 0);
+        let mut writer = ValueWriter::new(tier, node);
+        let mut freed = 0;
         for _ in 0..SEGMENTS_PER_STEP {
             let shard = || node.data().keyspace().lock(key.location.shard());
             match writer.offload_segment(&key, &mut cursor, shard) {
@@ -65,7 +66,8 @@ impl ValueWriter<'_> {
         key: &TierKey,
         lock: impl Fn() -> S,
     ) -> Result<usize, WriteError> {
-        let (mut cursor, mut freed) = (0, 0);
+        let mut cursor = 0;
+        let mut freed = 0;
         while let Some(bytes) = self.offload_segment(key, &mut cursor, &lock)? {
             freed += bytes;
             if cursor == 0 {
@@ -101,7 +103,8 @@ impl ValueWriter<'_> {
         chunks: &mut dyn Chunked,
         cursor: &mut u128,
     ) -> Result<usize, WriteError> {
-        let (before, mut result) = (chunks.movable_bytes(), Ok(()));
+        let before = chunks.movable_bytes();
+        let mut result = Ok(());
         *cursor = chunks.offload(*cursor, &mut |bytes| {
             self.writer
                 .append_segment(tier::SegmentKind::Chunks, bytes)

@@ -185,7 +185,8 @@ fn is_movable(object: &Object) -> bool {
 
 /// Returns the memory that `entry` would use after offloading, or `None` if its value would stay in memory.
 pub fn stub_bytes(settings: &Settings, types: DataTypes, entry: &Entry) -> Option<usize> {
-    let (eligibility, stored) = (Eligibility::of(settings, types), StoredEntry::new(entry));
+    let eligibility = Eligibility::of(settings, types);
+    let stored = StoredEntry::new(entry);
     let bytes = eligibility.bytes(stored)?;
     if let (Some(_), ValueRef::Boxed(object)) = (eligibility.chunks(stored), entry.value()) {
         return Some(entry.allocated_bytes() + object.memory_bytes() - bytes);

@@ -75,7 +75,8 @@ impl Copies {
     /// Releasing parts takes locks, so the table must be unlocked.
     fn discard(&self, copy: Option<DiskCopy>) {
         let Some(DiskCopy { parts, .. }) = copy else { return };
-        let (disk_bytes, memory_bytes) = (parts.disk_bytes, parts.memory_bytes);
+        let disk_bytes = parts.disk_bytes;
+        let memory_bytes = parts.memory_bytes;
         // Otherwise, the parts would briefly count as cold values, and a cache would evict keys for them.
         drop(parts);
         self.disk_bytes.fetch_sub(disk_bytes, Relaxed);

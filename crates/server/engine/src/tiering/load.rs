@@ -28,7 +28,8 @@ impl Tier {
             return false;
         }
         let index = self.outdated_shards.fetch_sub(1, Relaxed) - 1;
-        let (mut writer, mut keys) = (ValueWriter::new(self, node), Vec::new());
+        let mut writer = ValueWriter::new(self, node);
+        let mut keys = Vec::new();
         let lock = || node.data().keyspace().lock(index);
         writer.list_eligible(&lock(), &mut keys);
         // After an error, the values stay in memory, and the sweep reports the error.
@@ -107,7 +108,8 @@ impl Tier {
         if bytes_above(node, DIRECT_PERCENT) == 0 && !node.settings().tier_offload_all.get() {
             return;
         }
-        let (mut writer, mut keys) = (ValueWriter::new(self, node), vec![TierKey::new(db, key)]);
+        let mut writer = ValueWriter::new(self, node);
+        let mut keys = vec![TierKey::new(db, key)];
         if bytes_above(node, START_PERCENT) > 0 {
             let index = usize::try_from(random.below(shards.len() as u64)).unwrap_or(0);
             let shard = shards[index].lock();

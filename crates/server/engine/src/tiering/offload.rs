@@ -387,7 +387,8 @@ impl<'a> Offloader<'a> {
 
     /// Offloads values until `wanted` bytes are freed or the candidates of one step are exhausted.
     fn offload(&mut self, wanted: u64) -> (u64, Result<(), WriteError>) {
-        let (node, clock) = (self.node, self.node.access_clock());
+        let node = self.node;
+        let clock = self.node.access_clock();
         let mut writer = ValueWriter::new(self.tier, node);
         let (mut freed, count) = self.offload_loaded(&mut writer, clock, wanted);
         self.steps_since_sample += 1;
@@ -438,8 +439,10 @@ impl<'a> Offloader<'a> {
         clock: AccessClock,
         wanted: u64,
     ) -> (u64, usize) {
-        let (now, is_forced) = (base::clock::monotonic(), self.tier.status() != Status::Ok);
-        let (mut freed, mut count) = (0, 0);
+        let now = base::clock::monotonic();
+        let is_forced = self.tier.status() != Status::Ok;
+        let mut freed = 0;
+        let mut count = 0;
         for _ in 0..SAMPLE_VALUES {
             let Some(loaded) = self.tier.next_loaded(now) else { break };
             let is_hot = !is_forced && rank(self.node, clock, loaded.access) <= self.median_rank;
@@ -554,7 +557,8 @@ impl<'a> Offloader<'a> {
         (sweep.shard, sweep.db, sweep.cursor) = ((sweep.shard + 1) % SHARD_COUNT, DbId::ZERO, 0);
         sweep.shards_seen += 1;
         // The first shard may have been seen only in part.
-        let (ends_pass, seen) = (sweep.shards_seen > SHARD_COUNT, sweep.bytes_seen);
+        let ends_pass = sweep.shards_seen > SHARD_COUNT;
+        let seen = sweep.bytes_seen;
         // A pass has missed the values that were pinned at the time.
         let pin_changes = self.tier.pin_changes.load(Relaxed);
         let has_seen_all =
@@ -620,7 +624,8 @@ impl Node {
     #[cold]
     pub(crate) fn offload_all(&self) {
         let Some(tier) = self.tier() else { return };
-        let (mut writer, keyspace) = (ValueWriter::new(tier, self), self.data().keyspace());
+        let mut writer = ValueWriter::new(tier, self);
+        let keyspace = self.data().keyspace();
         let mut keys = Vec::new();
         keyspace.each_shard(|_, shard| writer.list_eligible(shard, &mut keys));
         // After an error, the values stay in memory or in the buffer.

@@ -247,7 +247,9 @@ impl Tier {
     }
 
     fn read(&self, node: &Node, key: TierKey) -> Option<LoadedValue> {
-        let (keyspace, db, location) = (node.data().keyspace(), key.db, key.location);
+        let keyspace = node.data().keyspace();
+        let db = key.db;
+        let location = key.location;
         let find = || {
             Some(
                 keyspace

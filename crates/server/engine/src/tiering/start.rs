@@ -94,7 +94,8 @@ impl Node {
     /// Returns an error if no file can be created in the directory, or a thread cannot be started.
     pub fn start_tier(self: &Arc<Node>, config: &TierConfig) -> io::Result<()> {
         let decoder: Box<dyn ValueDecoder> = Box::new(NodeDecoder(Arc::downgrade(self)));
-        let (disk, limit) = (Arc::clone(self.persistence().disk()), config.limit_bytes);
+        let disk = Arc::clone(self.persistence().disk());
+        let limit = config.limit_bytes;
         let store =
             Store::new(disk, &config.directory, limit.unwrap_or(u64::MAX), Box::new(decoder));
         store.observe_segments(Box::new(NodeDecoder(Arc::downgrade(self))));
@@ -138,7 +139,8 @@ impl Tier {
 
     fn offload_forever(&self, node: &Node) {
         let mut offloader = Offloader::new(self, node);
-        let (mut ticked_at, mut worked_at) = (Millis(0), Millis(0));
+        let mut ticked_at = Millis(0);
+        let mut worked_at = Millis(0);
         let mut volume = Volume::default();
         let mut copy_cursor = None;
         loop {

@@ -61,7 +61,8 @@ impl Driver for Ready {
     fn next_event(&mut self) -> Option<Event> {
         let event = *self.events.get(self.next)?;
         self.next += 1;
-        let (data, flags) = (event.data.u64(), event.flags);
+        let data = event.data.u64();
+        let flags = event.flags;
         Some(if data == WAKE {
             Event::Wake
         } else if data == LINKS {

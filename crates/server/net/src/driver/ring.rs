@@ -163,7 +163,8 @@ impl Ring {
     fn arm(&mut self, slot: usize) {
         let Some(state) = self.slots.get_mut(slot).filter(|state| !state.is_armed) else { return };
         (state.is_armed, state.is_polled) = (true, state.wants_poll || self.polls_all);
-        let (fd, tag) = (Fd(state.fd), encode_tag(RECEIVE, state.generation, slot));
+        let fd = Fd(state.fd);
+        let tag = encode_tag(RECEIVE, state.generation, slot);
         let request = if state.is_polled {
             opcode::PollAdd::new(fd, POLLIN).build()
         } else {
@@ -422,7 +423,8 @@ impl Driver for Ring {
             return self.epoll.watch(slot, fd, reads, wants_write);
         }
         let Some(state) = self.slots.get_mut(slot) else { return Ok(()) };
-        let (before, generation) = (state.reads, state.generation);
+        let before = state.reads;
+        let generation = state.generation;
         state.reads = reads;
         match (before, reads) {
             (false, true) => self.arm(slot),
@@ -547,7 +549,8 @@ impl Driver for Ring {
             return Ok(written);
         }
         let bytes = connection.take_output();
-        let (len, generation) = (bytes.len(), state.generation);
+        let len = bytes.len();
+        let generation = state.generation;
         connection.in_flight = len;
         connection.is_in_flight_shared = !matches!(bytes, Chunk::Owned(_));
         let at = self.free_sends.pop().unwrap_or_else(|| {

@@ -173,7 +173,8 @@ impl LoopState<'_> {
             primary: false,
             id_offset: if is_endpoint { endpoint_id_offset(self.node) } else { 0 },
         });
-        let (id, slot) = (info.id, self.allocate_slot());
+        let id = info.id;
+        let slot = self.allocate_slot();
         if let Err(error) = self.driver.add(slot, socket.as_fd(), is_encrypted) {
             tracing::warn!("Cannot watch a client's socket: {error}");
             self.node.connections().clients().remove(id);

@@ -75,7 +75,8 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
 
 /// Returns what the output waits for. If that is the end of the log, the connection stalls, so that the offset is fixed.
 fn hold_of(connection: &mut Connection, node: &Node, end: Option<&Hold>) -> Hold {
-    let (barrier, tenure) = (node.role().barrier(), connection.session.info.held_tenure());
+    let barrier = node.role().barrier();
+    let tenure = connection.session.info.held_tenure();
     let current = match end.filter(|_| tenure != 0 || barrier.orders_reads()) {
         Some(end) => {
             let was_stalled = std::mem::replace(&mut connection.is_stalled, true);

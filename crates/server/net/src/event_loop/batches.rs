@@ -86,8 +86,10 @@ impl LoopState<'_> {
                     {
                         return self.reject_on_probation(slot, start);
                     }
-                    let (table, arguments) = (self.node.table(), &self.arguments);
-                    let (from, end) = ((slot, connection.session.db), connection.parsed);
+                    let table = self.node.table();
+                    let arguments = &self.arguments;
+                    let from = (slot, connection.session.db);
+                    let end = connection.parsed;
                     self.window.push(from, arguments, &connection.input, start, end, table);
                     let last = self.window.pending.last();
                     connection.parse_held = last

@@ -40,7 +40,8 @@ impl LoopState<'_> {
         }
         let Some(connection) = self.slots[slot].as_mut() else { return };
         connection.ended = true;
-        let (wants_write, hold) = (connection.interest.1, connection.hold);
+        let wants_write = connection.interest.1;
+        let hold = connection.hold;
         if hold != Suspension::Executing {
             self.stop_waiting(slot);
         }

@@ -27,7 +27,8 @@ impl LoopState<'_> {
     /// Runs request `at` of `batch` for a connection that forwards, sends it, or lets it wait for the earlier ones.
     #[inline(never)]
     pub(super) fn run_or_forward(&mut self, batch: &RequestBatch, at: usize) {
-        let (pending, node) = (&batch.pending[at], self.node);
+        let pending = &batch.pending[at];
+        let node = self.node;
         let slot = pending.slot;
         if self.start_forwarder().is_err() {
             return self.kill(slot);
@@ -77,7 +78,8 @@ impl LoopState<'_> {
 
     /// Runs any command on this node, and then brings the client's links up to date.
     fn run_in_front(&mut self, batch: &RequestBatch, at: usize) {
-        let (pending, node) = (&batch.pending[at], self.node);
+        let pending = &batch.pending[at];
+        let node = self.node;
         let Some(connection) = self.slots[pending.slot].as_deref_mut() else { return };
         let pushes = |connection: &Connection| {
             let session = &connection.session;

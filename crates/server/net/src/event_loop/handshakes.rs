@@ -176,7 +176,8 @@ impl Shared {
         let text = |address: io::Result<std::net::SocketAddr>| {
             address.map_or_else(|_| "?:0".to_owned(), |address| address.to_string())
         };
-        let (addr, laddr) = (text(handshake.socket.peer()), text(handshake.socket.local()));
+        let addr = text(handshake.socket.peer());
+        let laddr = text(handshake.socket.local());
         tracing::warn!("Failed to accept a TLS connection: {reason} (addr={addr} laddr={laddr})");
         self.forget(handshake);
     }
@@ -201,7 +202,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let issued =
             Authority::new("a").unwrap().issue("server", &[], Lifetime::Unlimited).unwrap();
-        let (certificate, key) = (directory.path().join("crt"), directory.path().join("key"));
+        let certificate = directory.path().join("crt");
+        let key = directory.path().join("key");
         fs::write(&certificate, issued.certificate).unwrap();
         fs::write(&key, issued.key).unwrap();
         let pair = Pair { certificate, key, password: Vec::new() };

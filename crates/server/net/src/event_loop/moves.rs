@@ -115,7 +115,8 @@ impl LoopState<'_> {
     fn move_out(&mut self, slot: usize, target: usize) {
         // A connection can be a candidate twice.
         let Some(mut connection) = self.take_out(slot) else { return };
-        let (info, input_len) = (Arc::clone(&connection.session.info), connection.input.len());
+        let info = Arc::clone(&connection.session.info);
+        let input_len = connection.input.len();
         self.driver.release(slot, &mut connection);
         if let count @ 1.. = connection.input.len() - input_len {
             self.worker.stats().bytes_in.add(count as u64);
@@ -123,8 +124,8 @@ impl LoopState<'_> {
         }
         // The mark counts the messages of this event loop.
         connection.session.mail_mark = 0;
-        let (connections, subscriptions) =
-            (self.node.connections(), connection.session.subscriptions.clone());
+        let connections = self.node.connections();
+        let subscriptions = connection.session.subscriptions.clone();
         let mut connection = Some(*connection);
         let mut transfer = |index: usize| {
             if let Some(connection) = connection.take() {

@@ -66,7 +66,8 @@ impl LoopState<'_> {
                 count_write(self.worker.stats(), connection, count as u64);
             }
             let blocked = connection.unsent() > 0;
-            let (hold, may_be_over) = (connection.hold, connection.ended && !blocked);
+            let hold = connection.hold;
+            let may_be_over = connection.ended && !blocked;
             if connection.closing && !blocked && !connection.is_pipelining() {
                 if is_corked {
                     connection.socket.end();

@@ -33,7 +33,8 @@ impl Merges {
         replies: Vec<Reply>,
     ) -> Receiver<(Box<Forward>, Step)> {
         let (result, receiver) = channel();
-        let (task, weak) = (Task { forward, replies, result }, self.node.clone());
+        let task = Task { forward, replies, result };
+        let weak = self.node.clone();
         let tasks = self.tasks.get_or_insert_with(|| {
             let (sender, tasks) = channel::<Task>();
             let body = move || {

@@ -51,8 +51,8 @@ fn encode(subscriptions: &Subscriptions) -> Vec<u8> {
 
 /// Returns the links that the session needs.
 fn wanted<'a>(session: &Session, members: &'a [Member]) -> Vec<(&'a Member, LinkKind)> {
-    let (mirrors, broadcasts) =
-        (needs_mirrors(&session.subscriptions), session.info.tracks(flag::BCAST));
+    let mirrors = needs_mirrors(&session.subscriptions);
+    let broadcasts = session.info.tracks(flag::BCAST);
     let others = || members.iter().filter(|member| !member.is_self && !member.is_failing);
     let mirrors = others().filter(|_| mirrors).map(|member| (member, LinkKind::Mirror));
     let primaries = others().filter(|member| broadcasts && member.is_primary);
@@ -115,8 +115,8 @@ impl Forwarder {
         client: &mut Client<'_>,
         members: &'a [Member],
     ) -> Vec<(&'a Member, usize, bool)> {
-        let (subscriptions, wanted) =
-            (&client.session.subscriptions, wanted(client.session, members));
+        let subscriptions = &client.session.subscriptions;
+        let wanted = wanted(client.session, members);
         let has_mirrors = needs_mirrors(subscriptions);
         for at in client.state.own_links.clone() {
             let is_outdated = self.link(at).is_some_and(|link| {
@@ -165,8 +165,8 @@ pub(super) fn deliver(node: &Node, client: &Client<'_>, push: &[Value], frame: &
         Some(b"smessage") => Kind::Shard,
         _ => return,
     };
-    let (info, via) =
-        (&client.session.info, Via::Subscription(kind, name.as_bytes().unwrap_or_default().into()));
+    let info = &client.session.info;
+    let via = Via::Subscription(kind, name.as_bytes().unwrap_or_default().into());
     let resp2 = [b"*", &frame[1..]].concat().into();
     node.connections().loops().send(
         info,

@@ -104,7 +104,8 @@ impl Forwarder {
         if self.links.iter().all(Option::is_none) && self.mirrored.is_empty() {
             return;
         }
-        let (members, primary) = (node.cluster_members(), node.role().upstream());
+        let members = node.cluster_members();
+        let primary = node.role().upstream();
         let running =
             members.iter().filter(|member| !member.is_failing).map(|member| &member.address);
         let primary = primary.as_ref().filter(|_| node.role().replication().is_link_up());
@@ -210,7 +211,8 @@ impl Forwarder {
                 .raise(3 * (buffered + read_bytes));
         }
         let read = link.stream.read(read_bytes);
-        let (input, mut used) = (link.stream.take_input(), 0);
+        let input = link.stream.take_input();
+        let mut used = 0;
         link.is_overdue = false;
         while let Some(len) = link
             .decoder
@@ -541,8 +543,8 @@ fn parse_position(frame: &[u8]) -> (Option<Offset>, Option<WritePosition>) {
     if let Some(text) = frame.strip_prefix(b"+").map(<[u8]>::trim_ascii_end)
         && let Some(space) = text.iter().position(|byte| *byte == b' ')
     {
-        let (history, offset) =
-            (RunId::parse(&text[..space]), resp::number::parse_u64(&text[space + 1..]).map(Offset));
+        let history = RunId::parse(&text[..space]);
+        let offset = resp::number::parse_u64(&text[space + 1..]).map(Offset);
         return (
             offset,
             history.zip(offset).map(|(history, offset)| WritePosition { history, offset }),

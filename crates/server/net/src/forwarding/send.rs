@@ -61,7 +61,8 @@ impl Forwarder {
         (command, request, first): (&CommandEntry, Request<'_>, Slot),
         may_be_slow: bool,
     ) -> Option<bool> {
-        let (is_idle, state) = (client.state.window.is_idle(), &*client.state);
+        let is_idle = client.state.window.is_idle();
+        let state = &*client.state;
         if !(is_idle
             || state.window.has_capacity(self.iteration)
                 && state.is_current(client.session, self.epoch))
@@ -234,7 +235,8 @@ impl Forwarder {
         index: usize,
     ) -> Result<usize, NoLink> {
         let call = &mut client.state.window.calls[index];
-        let (mut kind, shape) = (call.route.link, call.route.shape);
+        let mut kind = call.route.link;
+        let shape = call.route.shape;
         let redirected = call.redirection.as_ref().and_then(|to| to.address.clone());
         let address = redirected.or_else(|| resolve(node, &call.route.destination));
         if let Shape::Transaction { is_watched: true, .. } = shape {

@@ -172,7 +172,8 @@ impl Window {
     /// Records the reply to a sent call.
     #[inline]
     pub(super) fn complete(&mut self, index: usize, state: CallState, reply: &[u8]) {
-        let (call, start) = (&mut self.calls[index], self.replies.len());
+        let call = &mut self.calls[index];
+        let start = self.replies.len();
         let is_internal = call.is_internal() && !self.is_for_job;
         let is_dropped = is_internal && !reply.starts_with(b"-");
         self.replies.extend_from_slice(if is_dropped { &[] } else { reply });

@@ -105,7 +105,8 @@ impl BlockingLink {
     /// # Errors
     /// Returns an error if the connection fails or times out.
     pub fn step(&mut self) -> Result<(), LinkError> {
-        let (unsent, received) = (self.link.unsent(), self.link.input().len());
+        let unsent = self.link.unsent();
+        let received = self.link.input().len();
         let result = if unsent > 0 { self.link.flush() } else { self.link.read(BUFFER_BYTES) };
         // Input that precedes an invalid TLS record is delivered first. Redis sends such a record after a snapshot.
         if self.link.input().len() > received || result? > 0 || self.link.unsent() != unsent {

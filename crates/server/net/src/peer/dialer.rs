@@ -70,7 +70,8 @@ impl Dialer {
             source => source.parse().ok().map(|ip| vec![ip]),
         };
         let candidates = to.host.parse().ok().map(|ip| [SocketAddr::new(ip, to.port)].into());
-        let (to, deadline) = (to.clone(), Millis(0));
+        let to = to.clone();
+        let deadline = Millis(0);
         Dialer { resolver, to, options, sources, candidates, ip: None, failure: None, deadline }
     }
 

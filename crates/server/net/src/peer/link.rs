@@ -99,7 +99,8 @@ impl PeerLink {
     /// # Errors
     /// Returns an error if the kernel is out of memory.
     pub fn register(&mut self, queue: impl AsFd, token: u64) -> Result<(), LinkError> {
-        let (Watch { fd, write, .. }, data) = (self.watch(), EventData::new_u64(token));
+        let Watch { fd, write, .. } = self.watch();
+        let data = EventData::new_u64(token);
         let events = if write { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
         let result = match self.registered {
             None => epoll::add(queue, fd, data, events),

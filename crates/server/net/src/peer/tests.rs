@@ -95,7 +95,8 @@ fn a_lookup_that_hangs_blocks_neither_its_caller_nor_other_names() {
 
 #[test]
 fn epoll_follows_a_link_from_its_source_lookup_to_its_last_address() {
-    let ((listener, port), set) = (listen(), WatchSet::new().unwrap());
+    let (listener, port) = listen();
+    let set = WatchSet::new().unwrap();
     for (source, expected) in [("7", "127.0.0.7"), ("x", "127.0.0.1")] {
         let mut link = start("5,1", port, LinkOptions { source: source.into(), ..options(LONG) });
         while !link.is_open() {

@@ -53,7 +53,8 @@ impl<'a> LoggedCommands<'a> {
     }
 
     fn by_key(&mut self) -> &mut BTreeMap<Vec<u8>, Vec<u8>> {
-        let (node, WriteCommand { request, replacement, .. }) = (self.node, self.command);
+        let node = self.node;
+        let WriteCommand { request, replacement, .. } = self.command;
         self.by_key.get_or_insert_with(|| {
             let logged: Vec<OwnedRequest> = replacement.map_or_else(
                 || vec![OwnedRequest::copy_of(request)],

@@ -159,7 +159,8 @@ impl KeyChanges {
         is_dirty: bool,
         edit: impl FnOnce(bool) -> Option<Edit>,
     ) -> Writes {
-        let (kind, is_changed) = (key.kind(), is_dirty && self.accessed.is_some());
+        let kind = key.kind();
+        let is_changed = is_dirty && self.accessed.is_some();
         let mut extent = if is_changed { self.extent() } else { Extent::Elements };
         let writes = match (extent, kind) {
             (Extent::Elements, _) if is_changed && !self.list_edits.is_empty() => {

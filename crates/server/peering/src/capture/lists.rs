@@ -45,8 +45,8 @@ pub(super) fn writes(key: &mut StoredKey<'_>, len: usize, edits: &[ListEdit]) ->
             }
             ListEdit::Insert(at) => {
                 let positions = key.positions()?;
-                let (left, right) =
-                    (at.checked_sub(1).and_then(|at| positions.get(at)), positions.get(at));
+                let left = at.checked_sub(1).and_then(|at| positions.get(at));
+                let right = positions.get(at);
                 let new = position::between(left.as_deref(), right.as_deref(), key.stamp());
                 writes.push((Tag::Item.with(&new), Write::Assign));
                 key.splice_positions(at, 0, &[new]);

@@ -79,10 +79,12 @@ impl Gossip {
 
     /// Sends the messages that are due, if this node `is_sender` and a link is up.
     pub(super) fn send(&mut self, service: &Service, is_sender: bool) {
-        let (unsent, now_us) = (std::mem::take(&mut self.unsent), clock::monotonic_us());
+        let unsent = std::mem::take(&mut self.unsent);
+        let now_us = clock::monotonic_us();
         let slot = u16::try_from(service.message_slot.load(Ordering::Relaxed));
         let Some(slot) = slot.ok().filter(|_| is_sender) else { return };
-        let (own, mut transaction) = (service.node.definitions().records(), Transaction::default());
+        let own = service.node.definitions().records();
+        let mut transaction = Transaction::default();
         if now_us >= self.copy_at_us && std::mem::take(&mut self.is_copy_due) {
             let copy = own.encode();
             self.copy_at_us = now_us + INTERVAL_US + copy.len() as u64 * COPY_US_PER_BYTE;

@@ -43,12 +43,14 @@ impl Installer {
         received: &Records,
         is_first_shard: bool,
     ) -> Arc<Records> {
-        let (mut state, mut steps) = (node.definitions().state(), Vec::new());
+        let mut state = node.definitions().state();
+        let mut steps = Vec::new();
         // A change from before this term may be of any age, so it only wins over the record that it replaces.
         let time_us = if std::mem::replace(&mut self.has_run, true) { clock::unix_us() } else { 0 };
         let mut due = Vec::new();
         for (name, source) in node.definition_sources() {
-            let (last, revision) = (self.sources.get(name), revision(source, is_first_shard));
+            let last = self.sources.get(name);
+            let revision = revision(source, is_first_shard);
             if revision.is_none() {
                 self.sources.remove(name);
                 state.baselines.remove(name);

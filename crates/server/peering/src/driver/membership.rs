@@ -108,7 +108,8 @@ impl Membership {
         if self.own.port == 0 {
             self.update();
         }
-        let (now, run_id) = (clock::monotonic(), Some(&announcement.run_id));
+        let now = clock::monotonic();
+        let run_id = Some(&announcement.run_id);
         let mut is_reached = announcement.run_id == self.own.run_id;
         for contact in self.contacts.iter_mut().filter(|other| other.run_id.as_ref() == run_id) {
             contact.record(announcement.clone(), now);

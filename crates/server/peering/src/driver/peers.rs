@@ -100,7 +100,8 @@ impl Peers {
         }
         *self = Peers::default();
         for (index, config) in configs.iter().enumerate() {
-            let (name, logged) = (config.name.clone(), (false, String::new()));
+            let name = config.name.clone();
+            let logged = (false, String::new());
             let config = config.clone();
             config
                 .addresses
@@ -279,7 +280,8 @@ impl Peers {
     /// Starts links to the `primaries` that link `id` has reported, if the configured addresses are not enough.
     fn discover(&mut self, sending: &Sending<'_>, id: u64, primaries: &VecDeque<String>) {
         let Some(remote) = self.remotes.get(&id) else { return };
-        let (peer, host) = (remote.peer, remote.address.host.clone());
+        let peer = remote.peer;
+        let host = remote.address.host.clone();
         let since = self.peers[peer].uncovered_since.map(|since| since.max(remote.connected_at));
         if since.is_none_or(|since| clock::monotonic().since(since) < DISCOVERY_DELAY) {
             return;

@@ -203,7 +203,8 @@ impl Driver<'_> {
         let peer = self.peers.find(&greeting.name).ok_or_else(unknown)?;
         // Without names, a region is a single process, and its run ID is unique.
         if self.identity.is_named && site.serves_any(&greeting.offer) {
-            let (own, name) = (&self.identity.name, &greeting.name);
+            let own = &self.identity.name;
+            let name = &greeting.name;
             let is_reached =
                 self.peers.senders(peer).verify(greeting.offer.writer, clock::monotonic());
             let slots = greeting.offer.marks.map(Option::is_some);
@@ -250,7 +251,8 @@ impl Driver<'_> {
         if !self.node.data().slots().is_on() {
             return self.node.role().upstream().into_iter().collect();
         }
-        let (routes, is_encrypted) = (&self.slots.0, self.node.settings().tls_replication.get());
+        let routes = &self.slots.0;
+        let is_encrypted = self.node.settings().tls_replication.get();
         let offered = (0..SLOT_COUNT).filter(|slot| offer.marks.get(*slot).is_some());
         let owners = offered.filter_map(|slot| match routes.owner(slot) {
             Owner::Other(index) => Some(usize::from(index)),

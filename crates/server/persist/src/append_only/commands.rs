@@ -40,11 +40,13 @@ pub(super) fn transcribe(
     let input = BufReader::with_capacity(PIECE_BYTES, disk.read(from)?);
     let mut loader = Loader::new(input).keep_modules(true);
     let mut out = Appender::create(disk, to)?;
-    let (mut piece, mut sync) = (Vec::new(), IncrementalSync::new(incremental_sync));
+    let mut piece = Vec::new();
+    let mut sync = IncrementalSync::new(incremental_sync);
     if let Some(timestamp_s) = timestamp_s {
         Annotation::Time(timestamp_s).write(&mut piece);
     }
-    let (mut name, mut expiry) = (Vec::new(), MemberExpiry::default());
+    let mut name = Vec::new();
+    let mut expiry = MemberExpiry::default();
     while let Some(item) = loader.next_item()? {
         match item {
             Item::SelectDb(db) => oplog::encode_select(db, &mut piece),
@@ -158,7 +160,8 @@ fn requests(key: LoadedKey, out: &mut Vec<u8>) -> Result<(), image::BadValue> {
 }
 
 fn list(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
-    let (mut digits, mut elements) = (itoa::Buffer::new(), Elements::new(b"RPUSH", key, out));
+    let mut digits = itoa::Buffer::new();
+    let mut elements = Elements::new(b"RPUSH", key, out);
     if let Ok(list) = view::<List>(entry) {
         list.walk(0, |item| {
             elements.add(&[item.bytes(&mut digits)]);
@@ -169,7 +172,8 @@ fn list(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
 }
 
 fn set(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
-    let (mut digits, mut elements) = (itoa::Buffer::new(), Elements::new(b"SADD", key, out));
+    let mut digits = itoa::Buffer::new();
+    let mut elements = Elements::new(b"SADD", key, out);
     for member in view::<Set>(entry).iter().flat_map(|set| set.iter()) {
         elements.add(&[member.bytes(&mut digits)]);
     }
@@ -178,7 +182,8 @@ fn set(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
 
 fn array(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
     let Ok(array) = view::<Array>(entry) else { return };
-    let (mut digits, mut elements) = (itoa::Buffer::new(), Elements::new(b"ARMSET", key, out));
+    let mut digits = itoa::Buffer::new();
+    let mut elements = Elements::new(b"ARMSET", key, out);
     for (index, element) in array.elements() {
         elements.add(&[digits.format(index).as_bytes(), element]);
     }
@@ -189,7 +194,8 @@ fn array(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
 }
 
 fn sorted_set(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
-    let (mut digits, mut elements) = (itoa::Buffer::new(), Elements::new(b"ZADD", key, out));
+    let mut digits = itoa::Buffer::new();
+    let mut elements = Elements::new(b"ZADD", key, out);
     for (member, score) in view::<SortedSet>(entry).iter().flat_map(|set| set.iter(0..set.len())) {
         let mut text = Vec::new();
         double::write(&mut text, score);
@@ -199,7 +205,8 @@ fn sorted_set(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
 }
 
 fn hash(key: &[u8], entry: &Entry, out: &mut Vec<u8>) {
-    let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let mut name = itoa::Buffer::new();
+    let mut text = itoa::Buffer::new();
     let mut expiring = Vec::new();
     let mut elements = Elements::new(b"HMSET", key, out);
     if let Ok(hash) = view::<Hash>(entry) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 /// Returns the AOF directory that `settings` specify.
 pub fn directory(settings: &Settings, disk: &Arc<dyn Disk>) -> Directory {
     let parent = settings.dir.string();
-    let (name, directory) = (settings.appendfilename.string(), settings.appenddirname.string());
+    let name = settings.appendfilename.string();
+    let directory = settings.appenddirname.string();
     Directory::new(Arc::clone(disk), Path::new(&parent), &directory, &name)
 }

@@ -170,8 +170,11 @@ fn scan(
     manifest: Manifest,
     until: Option<u64>,
 ) -> Result<ScannedAof, AofError> {
-    let (mut surveys, mut place) = (Vec::new(), None);
-    let (mut has_data, mut histories, mut bytes) = (false, Vec::new(), 0);
+    let mut surveys = Vec::new();
+    let mut place = None;
+    let mut has_data = false;
+    let mut histories = Vec::new();
+    let mut bytes = 0;
     let mut earliest: Option<(u64, String)> = None;
     for piece in manifest.pieces() {
         let (size, at) = directory.look(piece)?;
@@ -234,7 +237,8 @@ fn scan(
 /// Returns [`AofError`].
 pub fn find_prefix(directory: &Directory, end: Offset) -> Result<Option<ScannedAof>, AofError> {
     let Some(mut found) = find(directory, None)? else { return Ok(None) };
-    let (mut before, mut count) = (None, None);
+    let mut before = None;
+    let mut count = None;
     for (index, (piece, survey)) in found.manifest.pieces().zip(&mut found.surveys).enumerate() {
         let input = open(directory, piece)?;
         let Some(survey) = survey else {
@@ -356,7 +360,8 @@ impl<'n> AofLoader<'n> {
         options: LoadOptions<'n>,
     ) -> Result<AofLoader<'n>, AofError> {
         let Some(worker) = Worker::new(scratch) else {
-            let (file, reason) = (directory.name().to_owned(), "No free worker slot".to_owned());
+            let file = directory.name().to_owned();
+            let reason = "No free worker slot".to_owned();
             return Err(AofError::Refused { file, offset: 0, reason });
         };
         let info =
@@ -392,7 +397,8 @@ impl<'n> AofLoader<'n> {
             }
             let (_, written_s) = self.directory.look(piece)?;
             if let Some(until) = self.until.filter(|&until| until < written_s) {
-                let (file, from) = (piece.name.clone(), written_s);
+                let file = piece.name.clone();
+                let from = written_s;
                 return Err(AofError::TimeUnavailable { until, file, from });
             }
             tracing::info!("Replaying the commands that follow the snapshot in the AOF");
@@ -445,7 +451,9 @@ impl<'n> AofLoader<'n> {
     ) -> Result<Option<Corruption>, AofError> {
         /// The number of requests between two progress reports.
         const PROGRESS_REQUESTS: u64 = 1024;
-        let (mut count, begin, mut has_requests) = (0, records.offset(), false);
+        let mut count = 0;
+        let begin = records.offset();
+        let mut has_requests = false;
         // A SELECT normally does not carry over between files. The exception is files with a replication position: only
         // Redoubt writes those, and a replica's file continues in the previous database.
         let selected = self.dataset.history.map_or(0, |_| self.dataset.stream_db);
@@ -457,7 +465,8 @@ impl<'n> AofLoader<'n> {
                 Ok(Some(Record::Request(arguments))) => {
                     has_requests = true;
                     if let Some(reason) = self.apply(&arguments) {
-                        let (file, offset) = (piece.name.clone(), records.offset());
+                        let file = piece.name.clone();
+                        let offset = records.offset();
                         break Err(AofError::Refused { file, offset, reason });
                     }
                     if let Some(delay) = &mut delay {

@@ -36,8 +36,10 @@ impl BaseFileJob {
 
     /// Runs the job on a new thread.
     pub(super) fn spawn(self) {
-        let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
-        let (scan, number) = (Arc::clone(self.point.scan()), self.number);
+        let node = Arc::clone(&self.node);
+        let handle = Arc::clone(&self.handle);
+        let scan = Arc::clone(self.point.scan());
+        let number = self.number;
         let body = move || {
             self.node.place_saver(&self.node.settings().aof_rewrite_cpulist);
             self.run();

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn only_verified_bytes_of_the_stream_are_returned() {
-        let (ping, select) = ("*1\r\n$4\r\nPING\r\n", "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n");
+        let ping = "*1\r\n$4\r\nPING\r\n";
+        let select = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
         let parent = tempfile::tempdir().unwrap();
         let directory = Directory::new(Arc::new(SystemDisk), parent.path(), "d", "a");
         directory.make().unwrap();

@@ -114,7 +114,8 @@ pub fn start(node: &Arc<Node>, tail: Option<AofTail>) -> Result<(), StartError> 
     let needs_base = tail.is_none() && node.settings().appendonly.get();
     let writer = Writer::open(node, tail)?;
     let handle = Arc::clone(&writer.handle);
-    let (thread_node, thread_handle) = (Arc::clone(node), Arc::clone(&handle));
+    let thread_node = Arc::clone(node);
+    let thread_handle = Arc::clone(&handle);
     let body = move || {
         let node = thread_node;
         node.services().take_slices(Slices::Short);
@@ -168,7 +169,8 @@ fn sweep(node: &Node, directory: &Directory, manifest: &mut Manifest) {
 impl Writer {
     /// Creates a writer that continues `tail`, or has no open file.
     fn open(node: &Arc<Node>, tail: Option<AofTail>) -> Result<Writer, StartError> {
-        let (handle, log) = (Arc::new(Handle::default()), node.role().log());
+        let handle = Arc::new(Handle::default());
+        let log = node.role().log();
         let waker = Arc::downgrade(&handle);
         log.set_waker(Arc::new(move || {
             if let Some(handle) = waker.upgrade() {
@@ -404,7 +406,8 @@ impl Writer {
             return false;
         }
         self.watch_space(now);
-        let (mut wrote, mut is_more) = (false, true);
+        let mut wrote = false;
+        let mut is_more = true;
         for _ in 0..count_max {
             let written = match self.fill() {
                 Ok(true) => self.write_piece(now, &mut wrote),
@@ -556,7 +559,8 @@ impl Writer {
 
     /// Returns the time until which the writer can sleep unless it is woken, or `None` if it has work at `now`.
     fn wakes_at(&self, now: Millis) -> Option<Millis> {
-        let (log, latest) = (self.node.role().log(), now + SLEEP);
+        let log = self.node.role().log();
+        let latest = now + SLEEP;
         let Some(open) = &self.open else { return Some(latest) };
         let next_write = self.wrote_at + REPLICA_WRITE_INTERVAL;
         let write_at = if let Some(at) = self.retry_at {

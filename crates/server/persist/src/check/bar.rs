@@ -93,14 +93,17 @@ impl Bar {
 
 impl State {
     fn draw(&mut self, now: Millis) {
-        let (done, total) = (self.done.min(self.total), self.total.max(1));
+        let done = self.done.min(self.total);
+        let total = self.total.max(1);
         let part =
             |scale: u64| u64::try_from(u128::from(scale) * u128::from(done) / u128::from(total));
-        let (marks, percent) = (part(WIDTH).unwrap_or(0), part(100).unwrap_or(0));
+        let marks = part(WIDTH).unwrap_or(0);
+        let percent = part(100).unwrap_or(0);
         let took_ms = u128::from(now.since(self.began).0);
         let left_s = took_ms * u128::from(total - done) / u128::from(done.max(1)) / 1000;
         let bar: String = (0..WIDTH).map(|at| if at < marks { '#' } else { '.' }).collect();
-        let (minutes, seconds) = (left_s / 60, left_s % 60);
+        let minutes = left_s / 60;
+        let seconds = left_s % 60;
         let line =
             format!("\r{} [{bar}] {percent:3} %  ETA {minutes}:{seconds:02}\x1b[K", self.name);
         self.print(&line);

@@ -22,7 +22,8 @@ impl Decryption {
     /// # Errors
     /// Returns a message if a value is missing or the key file is invalid.
     pub(super) fn parse(args: &[String]) -> Result<(Decryption, Vec<&str>), String> {
-        let (mut decryption, mut others) = (Decryption::default(), Vec::new());
+        let mut decryption = Decryption::default();
+        let mut others = Vec::new();
         let mut args = args.iter().map(String::as_str);
         while let Some(argument) = args.next() {
             let mut path =

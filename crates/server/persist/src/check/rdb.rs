@@ -128,7 +128,8 @@ pub(super) fn check<'r>(
 ) -> io::Result<Option<(Rest<'r>, u64)>> {
     writeln!(out, "[offset 0] Checking RDB file {name}")?;
     let mut loader = Loader::new(input).keep_modules(modules);
-    let (mut stats, now) = (KeyStats::default(), base::clock::unix());
+    let mut stats = KeyStats::default();
+    let now = base::clock::unix();
     let limits = Limits::default();
     let damage = loop {
         match loader.next_item() {
@@ -198,7 +199,8 @@ fn print_item(item: &Item, offset: u64, out: &mut dyn Write) -> io::Result<()> {
             writeln!(out, "[offset {offset}] AUX FIELD {key} = ({} bytes)", value.len())
         }
         Item::Aux { key, value } => {
-            let (key, value) = (String::from_utf8_lossy(key), String::from_utf8_lossy(value));
+            let key = String::from_utf8_lossy(key);
+            let value = String::from_utf8_lossy(value);
             writeln!(out, "[offset {offset}] AUX FIELD {key} = '{value}'")
         }
         Item::SelectDb(db) => writeln!(out, "[offset {offset}] Selecting DB ID {db}"),

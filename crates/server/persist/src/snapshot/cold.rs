@@ -76,7 +76,8 @@ impl ColdQueue {
         if self.values.is_empty() || !has_ended && !self.has_full_batch() {
             return None;
         }
-        let (mut batch, before) = (ColdBatch::default(), self.disk_bytes);
+        let mut batch = ColdBatch::default();
+        let before = self.disk_bytes;
         while batch.values.len() < BATCH_VALUES
             && before - self.disk_bytes < BATCH_BYTES
             && let Some((db, attributes, value)) = self.values.pop_front()
@@ -102,8 +103,9 @@ impl ColdBatch {
         encoder: impl Fn() -> Encoder + Sync,
     ) -> io::Result<Vec<EncodedKey>> {
         let encoded = ColdValue::read_all(&self.values, |at, entry| {
-            let ((db, attributes), mut encoder, mut bytes) =
-                (&self.places[at], encoder(), Vec::new());
+            let (db, attributes) = &self.places[at];
+            let mut encoder = encoder();
+            let mut bytes = Vec::new();
             encoder.encode_key(&mut bytes, entry.key(), image::saved(&entry, types), attributes);
             EncodedKey { db: *db, bytes, reduced_streams: encoder.reduced_streams() }
         });

@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn delay_ends_when_the_setting_changes_or_the_caller_cancels() {
         let settings = conf::Settings::default();
-        let (setting, polls) = (&settings.key_load_delay, Cell::new(0));
+        let setting = &settings.key_load_delay;
+        let polls = Cell::new(0);
         setting.set(i64::from(i32::MAX));
         let mut delay = Delay::new(setting);
         delay.wait(u64::from(u32::MAX), || {

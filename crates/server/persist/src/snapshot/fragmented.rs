@@ -103,8 +103,8 @@ impl FragmentedRecord {
         });
         records.spool.hold(parts.head.len());
         let text = LongText::new(outline.len, records.form.compression);
-        let (parts, text) =
-            (Mutex::new(Rank::SnapshotScan, parts), Mutex::new(Rank::SnapshotScan, text));
+        let parts = Mutex::new(Rank::SnapshotScan, parts);
+        let text = Mutex::new(Rank::SnapshotScan, text);
         FragmentedRecord { records, db, outline, parts, text }
     }
 
@@ -148,7 +148,8 @@ impl Record for FragmentedRecord {
 
     fn drain(&self, write: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let mut parts = self.parts.lock();
-        let (head, body) = (mem::take(&mut parts.head), mem::take(&mut parts.body));
+        let head = mem::take(&mut parts.head);
+        let body = mem::take(&mut parts.body);
         let is_whole = parts.len == self.outline.len;
         let expiries = if is_whole { mem::take(&mut parts.expiries) } else { Draft::default() };
         drop(parts);

@@ -186,7 +186,8 @@ impl Dataset {
 
     /// Installs the dataset in `node` at startup, and continues the replication log from its position.
     pub fn adopt(self, node: &Node) {
-        let (history, stream_db) = (self.history, self.stream_db);
+        let history = self.history;
+        let stream_db = self.stream_db;
         let exclusive = node.data().keyspace().global_lock.exclusive();
         drop(self.install(node, &exclusive));
         if let Some((replid, offset)) = history {
@@ -224,7 +225,8 @@ pub fn take_keys(node: &Node, _exclusive: &Exclusive<'_>) -> Vec<Shard> {
 
 /// Replaces the keys of `node` with those of `shards`, and returns the old ones.
 fn replace_shards(node: &Node, shards: impl IntoIterator<Item = Shard>) -> Vec<Shard> {
-    let (mut old, now) = (Vec::new(), base::clock::unix());
+    let mut old = Vec::new();
+    let now = base::clock::unix();
     for (index, mut new) in (0..SHARD_COUNT).zip(shards) {
         let mut shard = node.data().keyspace().lock(index);
         let mut taken = Shard::default();
@@ -343,7 +345,8 @@ impl Metadata {
             }
         };
         while !context.has_error() {
-            let (mut leading, mut cursor) = (PartialValue::default(), 0);
+            let mut leading = PartialValue::default();
+            let mut cursor = 0;
             let mut add_part = |part| {
                 if !options.discards_keys {
                     leading.add(part, &options.limits);

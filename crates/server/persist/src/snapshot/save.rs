@@ -141,7 +141,8 @@ fn run_save(
     hold: Option<Hold>,
     mode: SaveMode,
 ) -> Result<(), rdb::SaveError> {
-    let (changes, scan) = (point.changes, Arc::clone(point.scan()));
+    let changes = point.changes;
+    let scan = Arc::clone(point.scan());
     let options = options(node.settings(), &point);
     let mut point = Some(point);
     let save =
@@ -206,7 +207,8 @@ fn spawn_save(
 ) -> Result<(), SaveRefusal> {
     let point = begin(node, exclusive)?;
     let hold = node.hold_for_message();
-    let (saver, scan) = (Arc::clone(node), Arc::clone(point.scan()));
+    let saver = Arc::clone(node);
+    let scan = Arc::clone(point.scan());
     if mode == SaveMode::Background {
         tracing::info!("Background saving started");
     }
@@ -263,7 +265,8 @@ pub fn save_copy(node: &Node, name: &str) -> Result<(), SaveFailure> {
     drop(exclusive);
     let point = point.ok_or(SaveFailure::Refused(SaveRefusal::TooManyWalks))?;
     let position = (point.replid, point.offset);
-    let (options, mut point) = (options(node.settings(), &point), Some(point));
+    let options = options(node.settings(), &point);
+    let mut point = Some(point);
     let write = |writer: &mut _| match point.take() {
         Some(point) => point.write(node, writer, |_| true),
         None => Err(io::ErrorKind::InvalidInput.into()),

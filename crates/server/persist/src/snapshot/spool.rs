@@ -195,7 +195,8 @@ impl Spool {
         let Some(piece) = state.open.get_mut(at) else { return };
         let before = piece.draft.len();
         encode(&mut piece.draft);
-        let (added, is_full) = (piece.draft.len() - before, piece.draft.len() >= PIECE_BYTES);
+        let added = piece.draft.len() - before;
+        let is_full = piece.draft.len() >= PIECE_BYTES;
         if is_full {
             let mut piece = state.open.swap_remove(at);
             // Spare capacity would count as data, and evicting keys for it would only add more chunks.
@@ -315,8 +316,10 @@ impl Spool {
             };
             let written = write(&mut file, disk, directory, end, &piece.draft);
             let mut state = self.state.lock();
-            let (db, length) = (piece.db, piece.draft.len());
-            let (records_len, gaps_len) = (piece.draft.bytes.len(), piece.draft.gaps().len());
+            let db = piece.db;
+            let length = piece.draft.len();
+            let records_len = piece.draft.bytes.len();
+            let gaps_len = piece.draft.gaps().len();
             if let Err(error) = written {
                 tracing::warn!("Cannot write a temporary snapshot file in {directory:?}: {error}");
                 state.full.push(piece);

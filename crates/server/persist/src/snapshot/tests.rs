@@ -305,8 +305,8 @@ fn large_values_are_saved_as_of_the_snapshot_point() {
                 let entry = shard.remove(*db, hash, key).expect("it is there");
                 drop(shard);
                 let to = [key, b"-moved".as_slice()].concat();
-                let (hash, mut shard) =
-                    (Keyspace::hash(&to), node.data().keyspace().lock(Keyspace::shard_of(&to)));
+                let hash = Keyspace::hash(&to);
+                let mut shard = node.data().keyspace().lock(Keyspace::shard_of(&to));
                 shard.insert(DbId::client(1 - db.number()), hash, entry.renamed(&to));
                 modify(
                     shard.change(DbId::client(1 - db.number()), hash, &to).expect("it was put in"),
@@ -341,7 +341,8 @@ fn shared_large_value_blocks_no_writer() {
     for kind in [Kind::List, Kind::Stream, Kind::Array, Kind::Module] {
         let node = Node::new(Arc::new(Settings::default()), &[], 1);
         let node = node.another(Arc::clone(node.settings()), Arc::new(MemoryDisk::default()), 1);
-        let (hash, shard) = (Keyspace::hash(b"k"), Keyspace::shard_of(b"k"));
+        let hash = Keyspace::hash(b"k");
+        let shard = Keyspace::shard_of(b"k");
         let entry = large(b"k", kind);
         let ValueRef::Boxed(object) = entry.value() else { panic!("a large value") };
         let heap_bytes = object.heap_bytes();
@@ -379,7 +380,8 @@ fn a_scan_does_not_fill_the_memory_of_a_slower_one() {
         SnapshotPoint::with_limits(&node, &exclusive, form(&node), limits).expect("a scan")
     };
     let writer = || rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
-    let (earlier, later) = (take(), take());
+    let earlier = take();
+    let later = take();
     // The scan waits, until it is canceled.
     let mut calls = 0..500;
     let written = later.write(&node, &mut writer(), |_| calls.next().is_some());
@@ -396,7 +398,8 @@ fn told(node: &Node) -> (Vec<u8>, Vec<(Vec<u8>, Attributes)>) {
     let mut writer = rdb::Writer::begin(Vec::new(), rdb::Options::default()).expect("begun");
     cut.write(node, &mut writer, |_| true).expect("written");
     let bytes = writer.finish().expect("finished");
-    let (mut loader, mut told) = (Loader::new(&bytes[..]).keep_modules(true), Vec::new());
+    let mut loader = Loader::new(&bytes[..]).keep_modules(true);
+    let mut told = Vec::new();
     while let Some(item) = loader.next_item().expect("sound") {
         if let Item::Key(key) = item {
             told.push((key.key, Attributes { expire_at: None, ..key.attributes }));
@@ -534,7 +537,8 @@ fn large_values_are_compressed() {
         cut.write(&node, &mut writer, |_| true).expect("written");
         writer.finish().expect("finished")
     };
-    let (packed, plain) = (bytes_of(true), bytes_of(false));
+    let packed = bytes_of(true);
+    let plain = bytes_of(false);
     assert!(packed.len() * 20 < plain.len(), "{} of {}", packed.len(), plain.len());
     let before = digests(node.data().keyspace());
     let (loaded, ..) = read_dataset(&packed[..], LoadOptions::default(), |_| {}).expect("sound");

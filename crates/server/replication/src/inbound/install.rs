@@ -58,7 +58,8 @@ impl Inbound<'_> {
         {
             return self.machine.handle_loaded(now, Err(LoadFailure::Unretained(error).into()));
         }
-        let (node, source) = (self.node, Source { position, primary: self.machine.syncing_with() });
+        let node = self.node;
+        let source = Source { position, primary: self.machine.syncing_with() };
         if file.is_none() {
             dataset.log_loaded();
         }

@@ -169,7 +169,8 @@ fn load(mut pipe: Pipe, number: u64, replid: RunId, offset: Offset) {
 }
 
 fn receive(pipe: &mut Pipe) -> Result<Received, LoadFailure> {
-    let (node, given_up) = (Arc::clone(&pipe.shared.node), Arc::clone(&pipe.given_up));
+    let node = Arc::clone(&pipe.shared.node);
+    let given_up = Arc::clone(&pipe.given_up);
     // Only the primary expires keys.
     let options = LoadOptions {
         given_up: Some(&given_up),

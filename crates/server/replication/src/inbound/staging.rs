@@ -40,7 +40,8 @@ pub(super) fn file_if_needed(
     }
     let (fit, new_bytes) = if let Some(tier) = node.tier() {
         // The load moves both datasets to disk. Only the size of the old one is known.
-        let (stats, capacity) = (tier.store().stats(), tier.store().capacity_bytes());
+        let stats = tier.store().stats();
+        let capacity = tier.store().capacity_bytes();
         let bytes = stats.live_bytes.load(Relaxed) + used_bytes;
         let both = stats.file_bytes.load(Relaxed) + used_bytes + bytes;
         (if both <= capacity - capacity / 8 { Fit::Yes } else { Fit::No }, bytes)
@@ -55,8 +56,8 @@ pub(super) fn file_if_needed(
     if fit == Fit::Yes || fit == Fit::OverMaxmemory && stays_ready || node.data().key_count() == 0 {
         return Ok(None);
     }
-    let (disk, directory) =
-        (node.persistence().disk(), PathBuf::from(node.settings().dir.string()));
+    let disk = node.persistence().disk();
+    let directory = PathBuf::from(node.settings().dir.string());
     if fit == Fit::OverMaxmemory {
         let has_space = disk.free_bytes(&directory).is_ok_and(|free| free >= new_bytes);
         return Ok(has_space.then(|| disk.scratch(&directory).ok()).flatten());

@@ -57,7 +57,8 @@ impl AofCursor {
         drop(state);
         node.persistence().append_only().durable()?;
         let directory = append_only::directory(node.settings(), node.persistence().disk());
-        let ((sender, chunks), token) = (sync_channel(1), Arc::new(()));
+        let (sender, chunks) = sync_channel(1);
+        let token = Arc::new(());
         let search = Search { replid, next: from, token: Arc::downgrade(&token) };
         let body = move || {
             let send = |chunk| sender.send(chunk).inspect(|()| wake()).is_ok();
@@ -72,7 +73,8 @@ impl AofCursor {
             wake();
         };
         thread::spawn("repl-aof", OnPanic::ExitThread, body).ok()?;
-        let (chunk, availability) = (Vec::new(), Availability::Pending);
+        let chunk = Vec::new();
+        let availability = Availability::Pending;
         Some(AofCursor {
             log,
             generation,

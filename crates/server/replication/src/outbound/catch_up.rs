@@ -55,7 +55,8 @@ impl Outbound<'_> {
     /// Replies to the requests whose search has finished.
     pub(super) fn finish_searches(&mut self, now: Millis) {
         for (client, mut psync) in std::mem::take(&mut self.deferred) {
-            let (id, availability) = (ReplicaId(client), psync.cursor.poll());
+            let id = ReplicaId(client);
+            let availability = psync.cursor.poll();
             let mut links = self.links();
             // The connection may have closed, or sent another request.
             let Some(link) = links
@@ -75,8 +76,8 @@ impl Outbound<'_> {
             }
             let ip = link.ip.clone();
             drop(links);
-            let (arguments, window) =
-                (psync.arguments.each_ref().map(Vec::as_slice), self.window());
+            let arguments = psync.arguments.each_ref().map(Vec::as_slice);
+            let window = self.window();
             if let PsyncOutcome::Error(text) =
                 self.machine.handle_psync(now, id, &ip, &arguments, window)
             {

@@ -120,9 +120,11 @@ impl Outbound<'_> {
         drop(links);
         let fanout =
             Fanout::new(self.shared, targets, Arc::clone(&running.cancelled), running.hold);
-        let (shared, cut, file) =
-            (Arc::clone(self.shared), running.cut.take(), running.file.take());
-        let (content, scan) = (running.content, Arc::clone(&running.scan));
+        let shared = Arc::clone(self.shared);
+        let cut = running.cut.take();
+        let file = running.file.take();
+        let content = running.content;
+        let scan = Arc::clone(&running.scan);
         let body = move || {
             shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let send = || match (cut, mark, file) {
@@ -150,8 +152,10 @@ impl Outbound<'_> {
     }
 
     fn write_file(&self, id: SnapshotScanId, running: &mut FullSync) {
-        let (shared, cut) = (Arc::clone(self.shared), running.cut.take());
-        let (content, scan) = (running.content, Arc::clone(&running.scan));
+        let shared = Arc::clone(self.shared);
+        let cut = running.cut.take();
+        let content = running.content;
+        let scan = Arc::clone(&running.scan);
         let body = move || {
             shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let Some(cut) = cut else { return };

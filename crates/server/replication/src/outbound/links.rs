@@ -140,7 +140,8 @@ impl Shared {
     /// Sends new writes to the replicas, or wakes the replicas thread to do so. The caller must issue a fence after
     /// appending. Costs a few atomic loads if there are no replicas or no new writes.
     pub(crate) fn flush_log(&self) {
-        let (node, replicas) = (&*self.node, &self.replicas);
+        let node = &*self.node;
+        let replicas = &self.replicas;
         let any = replicas.any.load(Ordering::Relaxed);
         if !any || node.role().log().end().0 == replicas.seen.load(Ordering::Relaxed) {
             return;

@@ -33,7 +33,9 @@ impl Outbound<'_> {
     ) {
         let Some(info) = self.node.connections().clients().get(client) else { return };
         let link = ReplicaLink::new(self.node, info, socket, unread);
-        let (id, end, ip) = (ReplicaId(client), self.node.role().log().end(), link.ip.clone());
+        let id = ReplicaId(client);
+        let end = self.node.role().log().end();
+        let ip = link.ip.clone();
         self.shared.replicas.insert(client, link);
         for (option, value) in &facts.options {
             // An invalid option was already rejected when it was received.
@@ -53,9 +55,13 @@ impl Outbound<'_> {
     pub(super) fn read(&mut self, now: Millis, client: u64) {
         let mut links = self.links();
         let Some(link) = links.by_client.get_mut(&client) else { return };
-        let (machine, node, end) = (&mut self.machine, self.node, self.node.role().log().end());
+        let machine = &mut self.machine;
+        let node = self.node;
+        let end = self.node.role().log().end();
         let id = ReplicaId(client);
-        let (ip, mut requests, mut unexpected) = (link.ip.clone(), Vec::new(), None);
+        let ip = link.ip.clone();
+        let mut requests = Vec::new();
+        let mut unexpected = None;
         let result = link.read(now, |arguments| {
             if !machine.is_replica(id) {
                 requests.push(arguments.iter().map(|word| word.to_vec()).collect::<Vec<_>>());

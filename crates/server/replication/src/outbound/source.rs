@@ -44,7 +44,8 @@ impl Source {
         generation: u64,
         at: Offset,
     ) -> Option<Source> {
-        let (log, files) = (Arc::clone(log), Arc::clone(disk));
+        let log = Arc::clone(log);
+        let files = Arc::clone(disk);
         disk.reaches_back_to(at).then_some(Source::Disk { log, disk: files, generation, at })
     }
 

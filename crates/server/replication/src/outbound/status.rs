@@ -53,7 +53,8 @@ impl Outbound<'_> {
     }
 
     fn count(&mut self) {
-        let (now, before) = (self.machine.counts(), self.counted);
+        let now = self.machine.counts();
+        let before = self.counted;
         let stats = self.node.telemetry().stats();
         stats.sync_full.add(now.full - before.full);
         stats.sync_partial_ok.add(now.partial_ok - before.partial_ok);

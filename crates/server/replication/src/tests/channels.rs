@@ -20,7 +20,8 @@ fn copy_slowly(primary: &Server, replica: &Server) {
 
 #[test]
 fn a_snapshot_comes_over_its_own_connection_while_writes_go_on() {
-    let (primary, replicas) = (Server::start(two_channels()), [(); 2].map(|()| two_channels()));
+    let primary = Server::start(two_channels());
+    let replicas = [(); 2].map(|()| two_channels());
     let replicas = replicas.map(Server::start);
     let single = Server::start(settings());
     under_load(&primary, 11, || {
@@ -46,7 +47,8 @@ fn a_snapshot_comes_over_its_own_connection_while_writes_go_on() {
 
 #[test]
 fn the_stream_waits_at_the_replica_and_not_at_the_primary() {
-    let (primary, replica) = (Server::start(two_channels()), Server::start(two_channels()));
+    let primary = Server::start(two_channels());
+    let replica = Server::start(two_channels());
     copy_slowly(&primary, &replica);
     let kept = || replica.node.role().replication().state().link.kept_bytes.0;
     let value = "v".repeat(10_000);
@@ -71,7 +73,8 @@ fn a_replica_buffers_up_to_its_limit_and_the_primary_buffers_the_rest() {
         with.replica_full_sync_buffer_limit.set(own);
         let limit = ClassLimit { hard_bytes: output as u64, ..ClassLimit::default() };
         with.client_output_buffer_limit.set(Arc::new([limit; 3]));
-        let (primary, replica) = (Server::start(two_channels()), Server::start(with));
+        let primary = Server::start(two_channels());
+        let replica = Server::start(with);
         copy_slowly(&primary, &replica);
         let peak = || replica.node.role().replication().state().link.kept_bytes.1;
         let write = format!("SET big {}", "v".repeat(500_000));
@@ -91,12 +94,14 @@ fn a_replica_buffers_up_to_its_limit_and_the_primary_buffers_the_rest() {
 fn a_replica_that_catches_up_reads_faster_than_it_applies() {
     let with = two_channels();
     with.replica_full_sync_buffer_limit.set(1 << 20);
-    let (primary, replica) = (Server::start(two_channels()), Server::start(with));
+    let primary = Server::start(two_channels());
+    let replica = Server::start(with);
     copy_slowly(&primary, &replica);
     let peak = || replica.node.role().replication().state().link.kept_bytes.1;
     // Slow commands come first, followed by a large amount of data that stays buffered on the primary.
     until("the full sync has begun", || primary.node.data().keyspace().scans() == 1);
-    let (mut client, end) = (primary.client(), primary.node.role().log().end() + (1 << 20));
+    let mut client = primary.client();
+    let end = primary.node.role().log().end() + (1 << 20);
     while primary.node.role().log().end() < end {
         client.run("INCR n");
     }
@@ -117,7 +122,8 @@ fn a_replica_that_catches_up_reads_faster_than_it_applies() {
 #[test]
 fn a_promoted_replica_obeys_an_explicit_demotion() {
     for by_sentinel in [false, true] {
-        let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+        let primary = Server::start(settings());
+        let replica = Server::start(settings());
         replica.follow(Some(primary.port));
         until("the link is up", || replica.is_linked());
         let mut client = replica.client();

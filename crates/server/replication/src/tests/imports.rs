@@ -63,7 +63,8 @@ fn restore(server: &Server, snapshot: &[u8]) {
                         _ => break,
                     };
                 }
-                let (kind, name_len) = (record[0], usize::from(record[1]));
+                let kind = record[0];
+                let name_len = usize::from(record[1]);
                 assert_eq!(record[2..2 + name_len], key.key);
                 let mut payload = [&[kind], &record[2 + name_len..]].concat();
                 payload.extend_from_slice(&loader.version().to_le_bytes());
@@ -153,7 +154,8 @@ fn checked(snapshot: &[u8]) -> String {
 
 /// Checks that a replica does not come online if a key of its primary is missing.
 fn check_that_a_full_sync_fails(snapshot: &[u8]) {
-    let (primary, server) = (FakePrimary::new(), Server::start(settings()));
+    let primary = FakePrimary::new();
+    let server = Server::start(settings());
     server.follow(Some(primary.port));
     let (mut reader, _) = primary.accept();
     FakePrimary::send_snapshot(&mut reader, 0, snapshot);

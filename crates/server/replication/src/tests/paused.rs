@@ -5,7 +5,8 @@ use std::time::Duration;
 
 #[test]
 fn a_paused_server_does_not_reconnect() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     let handle = &replica.handle;

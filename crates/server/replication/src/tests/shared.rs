@@ -9,7 +9,8 @@ fn a_stalled_replica_does_not_fail_the_sync_of_others() {
     with.repl_diskless_sync_delay.set(60);
     with.repl_diskless_sync_max_replicas.set(2);
     with.repl_timeout.set(5);
-    let (primary, replica) = (Server::start(with), Server::start(settings()));
+    let primary = Server::start(with);
+    let replica = Server::start(settings());
     // More than the buffers of two sockets can hold.
     let value = "x".repeat(1 << 20);
     for number in 0..32 {

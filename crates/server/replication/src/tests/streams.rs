@@ -4,7 +4,8 @@ use super::*;
 
 /// Returns the reply to a replica that sends this checksum and requests to resume at the end of the primary's stream.
 fn answer(primary: &Server, sum: &str) -> String {
-    let (end, id) = (primary.node.role().log().end(), "b".repeat(40));
+    let end = primary.node.role().log().end();
+    let id = "b".repeat(40);
     let replid = primary.node.role().replication().state().history().replid;
     let mut socket = TcpStream::connect(("127.0.0.1", primary.port)).unwrap();
     let request = format!(
@@ -19,10 +20,12 @@ fn answer(primary: &Server, sum: &str) -> String {
 
 /// Returns a primary and a replica whose stream is long enough to have checksums.
 fn with_a_long_stream() -> (Server, Server) {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
-    let (mut client, value) = (primary.client(), "v".repeat(100_000));
+    let mut client = primary.client();
+    let value = "v".repeat(100_000);
     for _ in 0..25 {
         client.check(&format!("SET k {value}"), "+OK\r\n");
     }
@@ -115,7 +118,8 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            let (mut client, value) = (primary.client(), "x".repeat(50_000));
+            let mut client = primary.client();
+            let value = "x".repeat(50_000);
             while !stop.load(Ordering::Acquire) {
                 client.run(&format!("SET k {value}"));
             }
@@ -140,7 +144,8 @@ fn writes_wait_for_a_replica_that_reads_slowly() {
 fn a_replica_that_was_away_for_long_continues_from_the_disk() {
     let with = settings();
     with.repl_backlog_disk_size.set(1 << 30);
-    let (primary, replica) = (Server::start(with), Server::start(settings()));
+    let primary = Server::start(with);
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     let on_disk = || primary.node.role().replication().disk_backlog_bytes();
@@ -225,7 +230,8 @@ fn a_full_sync_is_aborted_as_soon_as_the_disk_has_lost_its_stream() {
 
 #[test]
 fn a_replica_counts_each_command_of_a_burst() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     // The commands accumulate in the socket in the meantime.
@@ -254,7 +260,8 @@ fn parallel_commands(server: &Server) -> u64 {
 
 #[test]
 fn a_replica_that_is_behind_applies_in_parallel_and_shows_only_prefixes_of_the_stream() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     let padding = "p".repeat(60);
@@ -286,7 +293,8 @@ fn a_replica_that_is_behind_applies_in_parallel_and_shows_only_prefixes_of_the_s
 
 #[test]
 fn a_command_that_fails_on_an_apply_thread_causes_a_full_sync() {
-    let (primary, replica) = (Server::start(settings()), Server::start(settings()));
+    let primary = Server::start(settings());
+    let replica = Server::start(settings());
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     replica.node.settings().replica_read_only.set(false);

@@ -6,7 +6,8 @@ use super::*;
 fn keys_written_on_a_replica_expire() {
     let with = settings();
     with.replica_read_only.set(false);
-    let (primary, replica) = (Server::start(settings()), Server::start(with));
+    let primary = Server::start(settings());
+    let replica = Server::start(with);
     replica.follow(Some(primary.port));
     until("the link is up", || replica.is_linked());
     let mut client = replica.client();

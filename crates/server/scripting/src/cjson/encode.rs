@@ -70,7 +70,8 @@ impl<'h> Encoder<'_, 'h> {
     }
 
     fn number(&mut self, number: f64) -> Outcome<()> {
-        let (precision, value) = (self.settings.precision, Value::Number(number));
+        let precision = self.settings.precision;
+        let value = Value::Number(number);
         if let Some(integer) = value.as_integer()
             && integer.unsigned_abs() < 10_u64.pow(precision)
         {
@@ -107,7 +108,8 @@ impl<'h> Encoder<'_, 'h> {
 
     /// Returns the length of `table` if it is an array.
     fn array_len(&self, table: Table<'h>) -> Outcome<Option<i64>> {
-        let (mut len, mut items) = (0, 0);
+        let mut len = 0;
+        let mut items = 0;
         for [key, _] in table.pairs() {
             // As in Redis, a table with a larger key, such as a timestamp, is an object.
             let Some(key @ 1..=0x7fff_ffff) = key.as_integer() else { return Ok(None) };

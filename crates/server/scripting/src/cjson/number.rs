@@ -69,7 +69,9 @@ fn decimal(text: &[u8]) -> Option<(f64, usize)> {
 fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     let digits = text.strip_prefix(b"0x").or_else(|| text.strip_prefix(b"0X"))?;
     let len = mantissa(digits, u8::is_ascii_hexdigit)?;
-    let (mut number, mut scale, mut is_fraction) = (0.0, 0, false);
+    let mut number = 0.0;
+    let mut scale = 0;
+    let mut is_fraction = false;
     for &byte in &digits[..len] {
         match char::from(byte).to_digit(16) {
             Some(digit) => {

@@ -110,7 +110,10 @@ fn named(lua: &Lua, only: &Value) -> Outcome<RegisteredFunction> {
              (representing named arguments).",
         ));
     };
-    let (mut name, mut description, mut callback, mut flags) = (None, None, None, Flags::default());
+    let mut name = None;
+    let mut description = None;
+    let mut callback = None;
+    let mut flags = Flags::default();
     for pair in fields.pairs::<Value, Value>() {
         let (key, value) = pair?;
         let key = text(lua, &key)?;

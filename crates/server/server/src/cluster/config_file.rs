@@ -57,7 +57,8 @@ impl ConfigFile {
             return Err(StartError::Emptied(name, id));
         }
         let remembered = parse(&name, &text)?;
-        let (had_databases, is_new) = (note.ends_with(DATABASES), remembered.is_none());
+        let had_databases = note.ends_with(DATABASES);
+        let is_new = remembered.is_none();
         Ok((
             ConfigFile { path, file_lock, noted, had_databases, is_new, has_failed: false },
             remembered,

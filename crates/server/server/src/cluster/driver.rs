@@ -28,7 +28,8 @@ const PENDING_ROLE_SLEEP_MAX: Millis = Millis(10);
 
 /// Runs the thread.
 pub(super) fn run(shared: &Arc<Shared>, listeners: Vec<Listener>, sockets: WatchSet) {
-    let (links, keys) = (Links::new(shared, sockets), SlotKeys::new(shared));
+    let links = Links::new(shared, sockets);
+    let keys = SlotKeys::new(shared);
     let movers = Movers::new(shared);
     let subscribers = SubscriberMoves::default();
     let mut driver = Driver {
@@ -89,7 +90,8 @@ impl Driver<'_> {
             machine.handle_timeout(now);
             super::lossless::reconcile(self.shared, &mut machine, now);
         }
-        let (lease_end, is_up) = (machine.lease_end(), machine.is_up());
+        let lease_end = machine.lease_end();
+        let is_up = machine.is_up();
         let must_yield = machine.superseded_slots().is_some();
         let must_revise = machine.revised_ledger().is_some();
         let must_switch_databases = machine.must_switch_databases();
@@ -158,7 +160,8 @@ impl Driver<'_> {
 
     fn publish(&mut self) {
         self.subscribers.poll_publishers(self.shared);
-        let (mut queue, mut waiting) = (self.shared.publications.lock(), Vec::new());
+        let mut queue = self.shared.publications.lock();
+        let mut waiting = Vec::new();
         while let Some((hold, _)) = queue.front() {
             match hold.map_or(Release::Send, |hold| self.shared.node.check_message(hold)) {
                 Release::Send => {
@@ -196,7 +199,8 @@ impl Driver<'_> {
                 Action::Send(link, bytes) => self.links.queue(link, &bytes),
                 Action::Disconnect(link) => self.links.forget(link),
                 Action::Publish(publication) => {
-                    let (channel, message) = (&publication.channel, &publication.message);
+                    let channel = &publication.channel;
+                    let message = &publication.message;
                     let node = &self.shared.node;
                     if publication.is_sharded {
                         node.publish_to_shard(channel, message);

@@ -23,7 +23,8 @@ fn may_claim(node: &Node, now: Millis) -> bool {
 
 /// Makes the bus agree with the shard, periodically.
 pub(super) fn reconcile(shared: &Shared, machine: &mut Cluster, now: Millis) {
-    let (node, end) = (&shared.node, Offset(shared.ledger_end.load(Ordering::Acquire)));
+    let node = &shared.node;
+    let end = Offset(shared.ledger_end.load(Ordering::Acquire));
     machine.set_ledger_current(may_claim(node, now) && node.commit_offset() >= end.max(Offset(1)));
     machine.reconcile(now, may_claim(node, now));
 }
@@ -89,7 +90,8 @@ pub(super) fn adds_slots(arguments: &[&[u8]]) -> bool {
 
 /// Passes the node's role in its shard to the state machine. `primary` is the node ID of a replica's primary.
 pub(super) fn set_shard_role(shared: &Shared, machine: &mut Cluster, primary: Option<NodeId>) {
-    let (node, ledger) = (&*shared.node, shared.node.own_ledger());
+    let node = &*shared.node;
+    let ledger = shared.node.own_ledger();
     shared.ledger_end.store(node.role().log().end().0, Ordering::Release);
     let role = node
         .role()
@@ -158,7 +160,8 @@ fn refuse_added_slots(shared: &Shared) -> Option<String> {
 
 /// Returns whether this node is a replica that its lossless shard has not added, or has removed.
 fn is_non_voter(shared: &Shared) -> bool {
-    let (role, mut machine) = (shared.node.role(), shared.machine.lock());
+    let role = shared.node.role();
+    let mut machine = shared.machine.lock();
     shared.learn(&mut machine);
     machine.is_non_voter() || !role.is_promotable() && machine.has_lossless_primary()
 }

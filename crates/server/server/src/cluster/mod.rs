@@ -195,7 +195,8 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
         return Err(io::Error::other(error));
     }
     shared.apply_role(&shared.node.data().keyspace().global_lock.exclusive());
-    let (of_thread, sockets) = (Arc::clone(&shared), net::watch_set::WatchSet::new()?);
+    let of_thread = Arc::clone(&shared);
+    let sockets = net::watch_set::WatchSet::new()?;
     let thread = base::thread::spawn("cluster", OnPanic::ExitProcess, move || {
         net::take_slices(Slices::Short);
         engine::process::placement::place(&[&of_thread.node.settings().server_cpulist]);
@@ -208,7 +209,8 @@ pub(crate) fn start(node: Arc<Node>, prepared: StartupResources) -> io::Result<A
 
 /// Rejects keys in databases that clients cannot select. A new node has no staged keys from a slot migration.
 fn check_databases(node: &Node, is_new: bool) -> io::Result<()> {
-    let (count, mut beyond) = (node.databases(), None);
+    let count = node.databases();
+    let mut beyond = None;
     node.data().keyspace().each_shard(|_, shard| {
         let is_beyond = |db: &DbId| match db.owner() {
             DbOwner::Clients => db.base().number() >= count,

@@ -144,7 +144,8 @@ fn begin(
     target: &mut Pipeline,
 ) -> Result<(), MigrationError> {
     let until = clock::monotonic() + CLEANUP_TIMEOUT;
-    let (name, source) = (task.name.to_string(), task.source.to_string());
+    let name = task.name.to_string();
+    let source = task.source.to_string();
     let mut words = vec!["CLUSTER".to_owned(), "RECEIVESLOTS".to_owned(), name, source];
     words.extend(ranges(task));
     loop {
@@ -166,7 +167,8 @@ fn await_decision(
     above: u64,
     mut answer: Result<Reply, MigrationError>,
 ) -> Result<(), MigrationError> {
-    let (name, take) = (task.name, of_grant("TAKESLOTS", task, above));
+    let name = task.name;
+    let take = of_grant("TAKESLOTS", task, above);
     let log_wait = |cause: &dyn Display| {
         tracing::debug!("Slot migration {name}: waiting for the target's decision: {cause}");
     };
@@ -282,7 +284,8 @@ impl<'s, S: Sink> Mover<'s, S> {
     /// Copies all keys.
     fn copy(&mut self) -> Result<(), MigrationError> {
         self.carry_on(Phase::Copying)?;
-        let (slots, mut portions) = (self.task.slots.clone(), 0);
+        let slots = self.task.slots.clone();
+        let mut portions = 0;
         net::take_slices(Slices::Background);
         let mut yielder = Yielder::default();
         let count = slots.len();
@@ -453,7 +456,8 @@ impl<S: Sink> Relay<'_, '_, S> {
 
     /// Copies the current state of `key`, and of the keys that are or were linked to it.
     fn copy_again(&mut self, key: &[u8]) -> Result<(), MigrationError> {
-        let (node, mut group) = (&self.shared.node, self.links.group(key));
+        let node = &self.shared.node;
+        let mut group = self.links.group(key);
         let (mut serialized_keys, at) = loop {
             let packed = node.serialize_keys(Slot::of(key), &mut group, self.encoder);
             let Some(packed) = packed? else {

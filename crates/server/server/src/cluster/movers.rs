@@ -46,7 +46,8 @@ impl Movers {
         while self.threads.len() < CONCURRENT_MAX {
             let Some(task) = self.shared.machine.lock().next_task() else { return };
             let machine = self.shared.machine.lock();
-            let (protocol, id) = (machine.migration_protocol(task.name), machine.id());
+            let protocol = machine.migration_protocol(task.name);
+            let id = machine.id();
             drop(machine);
             if let MigrationProtocol::Redis(_) = protocol
                 && task.target == id
@@ -55,7 +56,8 @@ impl Movers {
                 Job::RedisImport(Box::new(task)).start(&self.shared);
                 continue;
             }
-            let (shared, name) = (Arc::clone(&self.shared), task.name);
+            let shared = Arc::clone(&self.shared);
+            let name = task.name;
             let body = move || mover::run(&shared, task);
             match thread::spawn("slots-out", OnPanic::ExitProcess, body) {
                 Ok(thread) => self.threads.push(thread),

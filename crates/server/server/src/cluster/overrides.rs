@@ -53,8 +53,9 @@ impl OverrideFetcher {
         else {
             return;
         };
-        let (shared, client, from) =
-            (Arc::clone(shared), Arc::clone(&self.client), address.clone());
+        let shared = Arc::clone(shared);
+        let client = Arc::clone(&self.client);
+        let from = address.clone();
         let body = move || {
             let result = shared.fetch_overrides(&client, &from);
             if let Err(cause) = &result {

@@ -10,7 +10,8 @@ use keyspace::{Exclusive, Slot};
 
 /// Returns the slots that have keys visible to clients, and the slots that have keys in staging databases.
 pub(super) fn slots_with_keys(node: &Node) -> (SlotSet, SlotSet) {
-    let (mut found, mut staged) = (SlotSet::default(), SlotSet::default());
+    let mut found = SlotSet::default();
+    let mut staged = SlotSet::default();
     for slot in 0..SLOTS {
         let keys = node.keys_of_slot(Slot(slot));
         for (slots, count) in [(&mut found, keys.found), (&mut staged, keys.staged)] {
@@ -73,8 +74,8 @@ impl Shared {
 
     /// Like [`Shared::apply_role`], but does nothing if this node would only gain slots. A gain must be saved first.
     pub(super) fn apply_slot_losses(&self, exclusive: &Exclusive<'_>) {
-        let (before, after) =
-            (self.node.data().slots().routes(), self.machine.lock().desired_role().routes);
+        let before = self.node.data().slots().routes();
+        let after = self.machine.lock().desired_role().routes;
         let is_mine = |routes: &Routes, slot| routes.owner(slot) == Owner::Me;
         let has_more = |one: &Routes, other: &Routes| {
             (0..SLOTS).any(|slot| is_mine(one, slot) && !is_mine(other, slot))
@@ -96,7 +97,8 @@ impl Shared {
     /// Acquires exclusive access for [`Shared::apply_role`], unless a long script runs. New routes alone also wait for slow
     /// commands, because [`Shared::apply_routes`] covers them meanwhile.
     pub(super) fn exclusive_for_role(&self) -> Option<Exclusive<'_>> {
-        let (node, machine) = (&self.node, self.machine.lock());
+        let node = &self.node;
+        let machine = self.machine.lock();
         let role = if machine.is_primary() {
             LocalRole::Primary
         } else {

@@ -123,7 +123,8 @@ fn delete(shared: &Shared, worker: &mut Worker<'_>, lost: &SlotSet) {
 
 /// Moves the staged keys of `slots` to their databases. Clients of the slots are waiting for this.
 fn publish_all(shared: &Shared, worker: &mut Worker<'_>, slots: &SlotSet) {
-    let (mut published, mut keys) = (SlotSet::default(), 0);
+    let mut published = SlotSet::default();
+    let mut keys = 0;
     net::take_slices(Slices::Background);
     let mut yielder = Yielder::default();
     for slot in slots.iter() {

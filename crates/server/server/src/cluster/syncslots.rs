@@ -102,7 +102,8 @@ fn idle_thread(shared: &Arc<Shared>) -> Result<Sender<Job>, MigrationError> {
         return Err(MigrationError::TooManyImports(THREADS_MAX));
     }
     let (sender, jobs) = channel::<Job>();
-    let (shared, own) = (Arc::clone(shared), sender.clone());
+    let shared = Arc::clone(shared);
+    let own = sender.clone();
     let body = move || {
         let mut worker = Worker::new(&shared.node);
         for job in jobs {

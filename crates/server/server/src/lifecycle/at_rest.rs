@@ -14,7 +14,8 @@ use std::sync::Arc;
 /// # Errors
 /// Returns an error if the key file is unreadable or invalid.
 pub(super) fn disk(settings: &Settings) -> Result<EncryptedDisk, StartError> {
-    let (inner, path) = (Arc::new(SystemDisk), settings.encryption_key_file.string());
+    let inner = Arc::new(SystemDisk);
+    let path = settings.encryption_key_file.string();
     if path.is_empty() {
         return Ok(EncryptedDisk::new(inner, Keyring::default()));
     }

@@ -83,10 +83,8 @@ impl Console {
     ) -> bool {
         let name =
             request.login.as_ref().map(|(name, _)| name.as_bytes()).filter(|name| !name.is_empty());
-        let (user, command) = (
-            self.node.connections().accounts().user(name.unwrap_or(acl::DEFAULT)),
-            OwnedRequest::from_arguments(arguments.iter().copied()),
-        );
+        let user = self.node.connections().accounts().user(name.unwrap_or(acl::DEFAULT));
+        let command = OwnedRequest::from_arguments(arguments.iter().copied());
         let entry = self.node.table().resolve(command.request());
         user.zip(entry).is_some_and(|(user, entry)| {
             check(&user, entry.acl_request(command.request(), &self.node, DbId::client(db)))
@@ -195,7 +193,8 @@ pub(super) fn record_history(node: &Node) {
     let mut before = read();
     loop {
         std::thread::sleep(Duration::from_millis(PERIOD_MS - clock::unix().0 % PERIOD_MS));
-        let (now, time_s) = (read(), (clock::unix().0 + PERIOD_MS / 2) / PERIOD_MS * PERIOD_S);
+        let now = read();
+        let time_s = (clock::unix().0 + PERIOD_MS / 2) / PERIOD_MS * PERIOD_S;
         node.telemetry().history().add(sample(node, time_s, &before, &now));
         before = now;
     }

@@ -413,8 +413,8 @@ fn log_corruption(settings: &Settings, error: &LoadError) {
     }
     let mut output = Vec::new();
     let bar = persist::check::Bar::default();
-    let (mut arguments, key_file) =
-        (vec![settings.dbfilename.string()], settings.encryption_key_file.string());
+    let mut arguments = vec![settings.dbfilename.string()];
+    let key_file = settings.encryption_key_file.string();
     if !key_file.is_empty() {
         arguments.extend(["--key-file".to_owned(), key_file]);
     }

@@ -166,7 +166,8 @@ mod tests {
     fn a_node_does_not_follow_itself_by_any_of_its_names() {
         let (_held, [own, other]) = ports();
         // Local addresses on which the node does not listen.
-        let (here, there) = ("127.0.0.8", "127.0.0.9");
+        let here = "127.0.0.8";
+        let there = "127.0.0.9";
         let told = format!("replica-announce-port {other}");
         for (announced, told, host, port, expected) in [
             ("", "", "127.0.0.1", own, true),

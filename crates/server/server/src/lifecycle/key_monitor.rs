@@ -57,9 +57,11 @@ impl KeyMonitor {
 
     /// Rewrites the files whose key was removed, and waits until that has succeeded or failed.
     pub(super) fn prepare_shutdown(&self, is_aborted: &dyn Fn() -> bool) {
-        let (mut is_scheduled, mut last_activity) = (false, clock::monotonic());
+        let mut is_scheduled = false;
+        let mut last_activity = clock::monotonic();
         while !is_aborted() {
-            let (is_writing, files) = (self.is_writing(), self.check());
+            let is_writing = self.is_writing();
+            let files = self.check();
             if files.is_empty() {
                 return;
             }
@@ -82,7 +84,8 @@ impl KeyMonitor {
         let mut next_attempt = Millis(0);
         loop {
             thread::sleep(CHECK_INTERVAL);
-            let (is_writing, files) = (self.is_writing(), self.check());
+            let is_writing = self.is_writing();
+            let files = self.check();
             if files.is_empty() {
                 next_attempt = Millis(0);
             } else if !is_writing && clock::monotonic() >= next_attempt {
@@ -94,7 +97,8 @@ impl KeyMonitor {
 
     /// Reads the key file, updates INFO, and returns the data files whose key is missing.
     fn check(&self) -> Vec<(PathBuf, KeyId)> {
-        let (error, keyring) = (self.disk.reload().err(), self.disk.keyring());
+        let error = self.disk.reload().err();
+        let keyring = self.disk.keyring();
         let active = keyring.active_id();
         // A file that does not exist needs no key.
         let files = self
@@ -158,8 +162,8 @@ impl KeyMonitor {
                 path.display()
             );
         }
-        let (persistence, snapshot) =
-            (self.node.persistence(), inventory::snapshot(self.node.settings()));
+        let persistence = self.node.persistence();
+        let snapshot = inventory::snapshot(self.node.settings());
         if files.iter().any(|(path, _)| *path == snapshot) {
             persistence.saves().schedule();
         }

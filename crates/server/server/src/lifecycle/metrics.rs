@@ -126,7 +126,8 @@ impl Pages {
     /// Records the failures and failovers in the cluster.
     fn watch_cluster(&self) {
         if self.node.settings().cluster_enabled.get() {
-            let (node, timeline) = (Arc::clone(&self.node), Arc::clone(&self.timeline));
+            let node = Arc::clone(&self.node);
+            let timeline = Arc::clone(&self.timeline);
             spawn("metrics-events", move || {
                 timeline.watch_cluster(&|| console::cluster_nodes(&node));
             });

@@ -222,7 +222,8 @@ struct Ports {
 
 fn ports(settings: &Settings) -> Ports {
     let number = |port: i64| u16::try_from(port).unwrap_or(0);
-    let (plain, tls) = (number(settings.port.get()), number(settings.tls_port.get()));
+    let plain = number(settings.port.get());
+    let tls = number(settings.tls_port.get());
     let is_encrypted = tls > 0 && (plain == 0 || settings.tls_replication.get());
     let (port, other) = if is_encrypted { (tls, plain) } else { (plain, tls) };
     Ports { port, is_encrypted, other: Some(other).filter(|&other| other > 0) }

@@ -462,7 +462,8 @@ mod tests {
     fn an_abort_cancels_all_pending_requests() {
         let stops = ShutdownRequests::default();
         assert!(!stops.abort());
-        let (first, second) = (stops.ask(false), stops.ask(false));
+        let first = stops.ask(false);
+        let second = stops.ask(false);
         assert!(stops.abort() && !stops.abort());
         let third = stops.ask(false);
         assert!(stops.is_aborted(first) && stops.is_aborted(second));

@@ -40,7 +40,8 @@ pub(super) fn watch(
 ) -> Result<(), StartError> {
     let cannot = StartError::cannot("install signal handlers");
     let mut signals = signal_hook::iterator::Signals::new([SIGTERM, SIGINT]).map_err(cannot)?;
-    let (node, stops) = (Arc::clone(node), Arc::clone(stops));
+    let node = Arc::clone(node);
+    let stops = Arc::clone(stops);
     let body = move || {
         for signal in signals.forever() {
             if signal == SIGINT && stops.are_pending() {
@@ -73,7 +74,8 @@ pub(super) fn leave(node: &Node, code: i32) -> ! {
         // The files may not exist.
         let _ = path.filter(|path| !path.is_empty()).map(std::fs::remove_file);
     }
-    let (dir, name) = (node.settings().dir.string(), node.settings().dbfilename.string());
+    let dir = node.settings().dir.string();
+    let name = node.settings().dbfilename.string();
     // This file exists only during a save.
     let _ = node
         .persistence()

@@ -161,7 +161,8 @@ fn set_services(
     tls: &Arc<Tls>,
     orders: &Sender<ControlMessage>,
 ) {
-    let (node, settings) = (&running.node, &ready.settings);
+    let node = &running.node;
+    let settings = &ready.settings;
     node.services().set_process(Box::new(ServerServices {
         node: Arc::downgrade(node),
         migrator: Migrator::new(node),

@@ -123,7 +123,8 @@ impl Driver {
 
     /// Passes the status to the node and its sentinel, and then replies to the clients whose requests have finished.
     fn publish(&mut self) {
-        let (status, node) = (self.machine.status(&self.host), &self.host.node);
+        let status = self.machine.status(&self.host);
+        let node = &self.host.node;
         let primary = status.primary.clone().map(|primary| (primary, status.term));
         let election = Election { server: Some(node.process().run_id()), primary };
         node.role()
@@ -136,7 +137,8 @@ impl Driver {
     }
 
     fn handle_request(&mut self, request: LosslessRequest, waiter: Option<Arc<Waiter>>) {
-        let (machine, host) = (&mut self.machine, &mut self.host);
+        let machine = &mut self.machine;
+        let host = &mut self.host;
         let switched = |result: Result<(), SwitchoverError>| {
             result.map(|()| None).map_err(RequestError::Switchover)
         };

@@ -69,7 +69,8 @@ impl ServerHost {
         vote_file: VoteFile,
         watermark: Arc<WatermarkFile>,
     ) -> ServerHost {
-        let (node, random) = (Arc::clone(node), Random::from_system());
+        let node = Arc::clone(node);
+        let random = Random::from_system();
         ServerHost {
             node,
             links,
@@ -208,7 +209,8 @@ impl Host for ServerHost {
     }
 
     fn health(&self) -> Health {
-        let (node, now) = (&self.node, clock::monotonic());
+        let node = &self.node;
+        let now = clock::monotonic();
         // Any other primary would wait for the same command, or the same rewrite.
         let is_busy = node.connections().loops().slow_commands().stream.is_slow() || node.is_full();
         let short_since = node.persistence().append_only().status().short_since;
@@ -261,7 +263,9 @@ impl Host for ServerHost {
     }
 
     fn prepare(&mut self, invitation: Option<Invitation>) -> Result<(), JoinError> {
-        let (node, settings, exclusive) = (&self.node, self.node.settings(), self.exclusive());
+        let node = &self.node;
+        let settings = self.node.settings();
+        let exclusive = self.exclusive();
         settings.check_lossless().map_err(|cause| JoinError::Settings(cause.to_owned()))?;
         node.check_mode(conf::Mode::Lossless)
             .map_err(|conflict| JoinError::Settings(conflict.to_string()))?;
@@ -296,7 +300,8 @@ impl Host for ServerHost {
     }
 
     fn set_membership(&mut self, membership: Membership) {
-        let (node, exclusive) = (&self.node, self.exclusive());
+        let node = &self.node;
+        let exclusive = self.exclusive();
         let was_on = node.settings().lossless.get();
         node.set_membership(&exclusive, membership);
         // A server that loses its disk must not start in asynchronous mode, while its sentinel still names it as the
@@ -346,7 +351,8 @@ impl Host for ServerHost {
         if self.migrated_slots.as_ref().is_some_and(|slots| !slots.is_empty()) {
             self.preserve_log();
         }
-        let (lossless, exclusive) = (self.node.role().lossless(), self.exclusive());
+        let lossless = self.node.role().lossless();
+        let exclusive = self.exclusive();
         let mut records = lossless.records();
         if let (Some(migrated), Some(ledger)) = (&self.migrated_slots, &mut records.ledger) {
             *ledger = Arc::new(ledger.recovered(migrated));

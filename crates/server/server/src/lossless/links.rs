@@ -203,8 +203,8 @@ impl Links {
     }
 
     fn close_late(&mut self) {
-        let (now, timeout) =
-            (clock::monotonic(), self.node.settings().lossless_election_timeout.count());
+        let now = clock::monotonic();
+        let timeout = self.node.settings().lossless_election_timeout.count();
         let is_late = |one: &Outbound| {
             // The sender closes an idle connection before the receiver does.
             now.since(one.progress_at).0

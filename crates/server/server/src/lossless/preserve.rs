@@ -20,7 +20,8 @@ pub(crate) fn preserve_log(node: &Node) -> io::Result<PathBuf> {
 fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
-        let (source, target) = (from.join(&name), to.join(&name));
+        let source = from.join(&name);
+        let target = to.join(&name);
         if !name.to_string_lossy().contains(".base.") || fs::hard_link(&source, &target).is_err() {
             fs::copy(&source, &target)?;
             File::open(&target)?.sync_all()?;

@@ -75,7 +75,8 @@ mod tests {
     #[test]
     fn an_error_reports_its_file_line_and_text() {
         let dir = tempfile::tempdir().unwrap();
-        let (main, part) = (dir.path().join("main.conf"), dir.path().join("part.conf"));
+        let main = dir.path().join("main.conf");
+        let part = dir.path().join("part.conf");
         let group = "sentinel monitor g 127.0.0.1 1 1";
         for (own, included, file, number, reason) in [
             ("# c\n\nsentinel monitor h ::1 1 0", group, &main, 3, "Quorum must be 1 or greater."),
@@ -108,7 +109,8 @@ mod tests {
     #[test]
     fn a_later_file_moves_a_group() {
         let dir = tempfile::tempdir().unwrap();
-        let (main, part) = (dir.path().join("main.conf"), dir.path().join("part.conf"));
+        let main = dir.path().join("main.conf");
+        let part = dir.path().join("part.conf");
         fs::write(&part, "sentinel monitor g 127.0.0.1 1 1\n").unwrap();
         let text = format!("include {}\nsentinel monitor g 127.0.0.1 2 1\n", part.display());
         fs::write(&main, text).unwrap();

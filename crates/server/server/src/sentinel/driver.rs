@@ -301,7 +301,8 @@ impl Driver {
 
     fn persist(&mut self, state: &State) {
         if let Err(error) = self.state.write(state) {
-            let (path, reason) = (self.state.path().display(), base::reason(&error));
+            let path = self.state.path().display();
+            let reason = base::reason(&error);
             tracing::warn!(
                 "Cannot save the Sentinel state in {path}: {reason}. This sentinel cannot vote \
                  until the file is writable"

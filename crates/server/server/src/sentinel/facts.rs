@@ -60,7 +60,8 @@ pub(super) fn collect<'a>(
     stats: &Stats,
     clients: impl Iterator<Item = &'a Client> + Clone,
 ) -> ServerInfo {
-    let (clients_lines, stats) = (of_clients(origin, &clients), of_stats(stats, clients));
+    let clients_lines = of_clients(origin, &clients);
+    let stats = of_stats(stats, clients);
     let server = of_server(origin);
     ServerInfo { server, clients: clients_lines, cpu: commands::server::cpu_times(), stats }
 }

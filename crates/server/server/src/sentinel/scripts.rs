@@ -44,13 +44,15 @@ pub(super) enum ScriptEvent {
 impl Scripts {
     pub(super) fn new(signal: Signal) -> Scripts {
         let (start_to, starts) = channel();
-        let (running, doomed) = (BTreeMap::new(), BTreeSet::new());
+        let running = BTreeMap::new();
+        let doomed = BTreeSet::new();
         Scripts { signal, starts, start_to, running, doomed }
     }
 
     /// Starts a script. `arguments` contains its path and its arguments.
     pub(super) fn run(&mut self, id: ScriptId, arguments: Vec<Vec<u8>>) {
-        let (start_to, signal) = (self.start_to.clone(), self.signal.clone());
+        let start_to = self.start_to.clone();
+        let signal = self.signal.clone();
         let begin = move || {
             // If the driver has exited, the result is not needed.
             let _ = start_to.send((id, start(arguments)));

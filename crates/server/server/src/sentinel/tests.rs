@@ -177,8 +177,8 @@ fn a_certificate_names_a_user() {
     std::fs::write(fixture.file("ca.crt"), authority.certificate()).unwrap();
     let pair = |name: &str| {
         let issued = authority.issue(name, &[], Lifetime::Unlimited).unwrap();
-        let (certificate, key) =
-            (fixture.file(&format!("{name}.crt")), fixture.file(&format!("{name}.key")));
+        let certificate = fixture.file(&format!("{name}.crt"));
+        let key = fixture.file(&format!("{name}.key"));
         std::fs::write(&certificate, issued.certificate).unwrap();
         std::fs::write(&key, issued.key).unwrap();
         Pair { certificate, key, password: Vec::new() }
@@ -300,7 +300,8 @@ fn info_has_the_redis_fields_with_current_values() {
     let mut options = fixture.watching();
     options.clients_max = 7;
     let handle = start(options).unwrap();
-    let (mut listener, mut connection) = (TestClient::with(&handle), TestClient::with(&handle));
+    let mut listener = TestClient::with(&handle);
+    let mut connection = TestClient::with(&handle);
     listener.call("SUBSCRIBE a b", 12);
     assert!(connection.call("NONSENSE", 1)[0].starts_with("-ERR unknown command"));
     let mut lines = connection.call("INFO", 1);

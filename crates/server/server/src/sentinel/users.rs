@@ -90,7 +90,8 @@ impl Accounts {
     }
 
     fn configured(&self) -> Result<Users, UsersError> {
-        let (rule_context, config) = (self.rule_context(), &self.config);
+        let rule_context = self.rule_context();
+        let config = &self.config;
         let mut users = Users::configured(&rule_context, &config.password, &config.lines)?;
         if !config.file.is_empty() {
             users = acl::read(&SystemDisk, Path::new(&config.file), users, &rule_context)?;

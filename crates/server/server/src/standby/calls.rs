@@ -45,7 +45,8 @@ impl<T> Calls<T> {
     /// Creates an empty set of requests, whose connections authenticate with `login`.
     pub(super) fn new(node: &Arc<Node>, login: fn(&Node) -> Option<Login>) -> Calls<T> {
         let (sender, receiver) = channel();
-        let (running, idle) = (BTreeMap::new(), BTreeMap::new());
+        let running = BTreeMap::new();
+        let idle = BTreeMap::new();
         Calls { node: Arc::clone(node), login, running, idle, sender, receiver }
     }
 
@@ -59,7 +60,9 @@ impl<T> Calls<T> {
         let options =
             Peer::Primary.options(&self.node, TIMEOUT).with_login((self.login)(&self.node));
         let idle = self.idle.remove(to);
-        let (address, sender, caller) = (to.clone(), self.sender.clone(), thread::current());
+        let address = to.clone();
+        let sender = self.sender.clone();
+        let caller = thread::current();
         let body = move || {
             let link = idle.map_or_else(|| BlockingLink::connect(&address, options), Ok);
             let called = link.and_then(|mut link| Ok((link.call(&request)?, link)));

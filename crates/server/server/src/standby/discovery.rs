@@ -103,7 +103,8 @@ impl Discovery {
         };
         let rank = |candidate @ (_, report): &(&HostPort, &Report)| {
             let has_slots = !report.slots.is_empty();
-            let (generation, epoch) = (report.state.generation.max(1), report.identity.epoch);
+            let generation = report.state.generation.max(1);
+            let epoch = report.identity.epoch;
             // A replica that was taken out of its group with `REPLICAOF NO ONE` has the highest epoch.
             let has_replicas = !report.neighbors.is_empty();
             (is_own_group(report), has_slots, generation, has_replicas, epoch, route(candidate))

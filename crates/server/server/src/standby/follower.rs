@@ -137,7 +137,8 @@ impl Follower {
         report: Report,
     ) -> Result<(), FollowError> {
         let plan = decide(local, &report)?;
-        let (node, now) = (Arc::clone(&self.node), clock::monotonic());
+        let node = Arc::clone(&self.node);
+        let now = clock::monotonic();
         let least = local.state.highest.max(1);
         if !report.state.is_passive && report.state.generation < least {
             // From now on, the source logs its slot changes.
@@ -158,8 +159,11 @@ impl Follower {
                 state.fenced(generation)
             }
         })?;
-        let (history, applied) =
-            (node.role().replication().state().history(), node.role().log().end());
+        // The lock keeps the offset within this history.
+        let replication = node.role().replication().state();
+        let history = replication.history();
+        let applied = node.role().log().end();
+        drop(replication);
         let mut status = node.role().standby().status();
         status.approved = (!is_held).then_some(report.history.replid);
         // A passive source has the writes of the active region only up to its own lag.

@@ -239,7 +239,9 @@ impl World {
 
     /// Creates a random entry: an integer, or a collection that is large or nearly large.
     fn entry(&mut self, key: &[u8]) -> Entry {
-        let (what, number, at) = (self.below(11), self.below(1 << 20), self.expiry(8));
+        let what = self.below(11);
+        let number = self.below(1 << 20);
+        let at = self.expiry(8);
         let count = if self.random.one_in(8) { 150 } else { MEMBERS };
         let name = |number: u32| format!("member:{number:06}").into_bytes();
         let (kind, object) = match what {
@@ -294,7 +296,9 @@ impl World {
 
     /// Inserts `entry`, as SET, RESTORE and RENAME do.
     fn put(&mut self, db: DbId, entry: Entry) {
-        let (key, value, at) = (entry.key().to_vec(), value_of(&entry), entry.expire_at());
+        let key = entry.key().to_vec();
+        let value = value_of(&entry);
+        let at = entry.expire_at();
         let old = self.shard(&key).insert(db, Keyspace::hash(&key), entry);
         let had = self.model.insert((db, key), (value, at));
         assert_eq!(old.is_some(), had.is_some());
@@ -344,7 +348,10 @@ impl World {
 
     /// Defragments a shard. Large values are relocated incrementally.
     fn relocate(&mut self, db: DbId, key: &[u8]) {
-        let (mut mover, mut left, mut cursor, mut looked) = (Mover::of_all(), Vec::new(), 0, 0);
+        let mut mover = Mover::of_all();
+        let mut left = Vec::new();
+        let mut cursor = 0;
+        let mut looked = 0;
         let mut shard = self.shard(key);
         let keys = shard.db(db).map_or(0, Db::len);
         loop {
@@ -378,7 +385,8 @@ impl World {
     }
 
     fn copy(&mut self, db: DbId, key: &[u8]) {
-        let (to_db, to) = (DbId::client(self.below(DBS.into())), self.key());
+        let to_db = DbId::client(self.below(DBS.into()));
+        let to = self.key();
         let shard = self.shard(key);
         let Some(entry) = shard.find_raw(db, Keyspace::hash(key), key) else { return };
         let value = match entry.value() {
@@ -407,7 +415,9 @@ impl World {
     /// Modifies one or a few members.
     fn edit(&mut self, db: DbId, key: &[u8]) {
         let name = format!("member:{:06}", self.below(u64::from(MEMBERS) + 200)).into_bytes();
-        let (what, number, at) = (self.below(6), self.below(1 << 10), self.expiry(3));
+        let what = self.below(6);
+        let number = self.below(1 << 10);
+        let at = self.expiry(3);
         let ranks = self.below(u64::from(MEMBERS)) as usize;
         let mut shard = self.keyspace.lock(Keyspace::shard_of(key));
         let Some(mut change) = shard.change(db, Keyspace::hash(key), key) else { return };
@@ -419,7 +429,8 @@ impl World {
                 edit_sorted_set(set, Arc::make_mut(members), what, name, (score, at, ranks));
             }
             ValueMut::Boxed(Object::Text(text)) => {
-                let (from, len) = (number as usize * 150, text.len());
+                let from = number as usize * 150;
+                let len = text.len();
                 let (start, end) = if what < 4 { (from, from + 9_000) } else { (len, len + 300) };
                 let bytes = text.change(start..end);
                 bytes.resize(len.max(end), 0);
@@ -465,7 +476,8 @@ impl World {
         for _ in 0..=self.below(12) {
             self.write();
         }
-        let (commits, mut dropped) = (self.random.one_in(2), Vec::new());
+        let commits = self.random.one_in(2);
+        let mut dropped = Vec::new();
         self.keyspace.each_shard(|_, shard| {
             if commits {
                 shard.commit(|entry| dropped.push(entry));
@@ -482,8 +494,8 @@ impl World {
     }
 
     fn flush_or_swap(&mut self) {
-        let (one, other) =
-            (DbId::client(self.below(DBS.into())), DbId::client(self.below(DBS.into())));
+        let one = DbId::client(self.below(DBS.into()));
+        let other = DbId::client(self.below(DBS.into()));
         match self.below(3) {
             0 => {
                 self.keyspace.each_shard(|_, shard| drop(shard.clear(one)));
@@ -520,7 +532,8 @@ impl World {
     /// Advances the clock and removes expired items from one database of one shard.
     fn expire(&mut self) {
         self.now = self.now + Millis(self.random.below(15));
-        let ((db, key), now) = (self.db_key(), self.now);
+        let (db, key) = self.db_key();
+        let now = self.now;
         let mut shard = self.keyspace.lock(Keyspace::shard_of(&key));
         let model = &mut self.model;
         let mut has_more = true;
@@ -557,7 +570,8 @@ impl World {
         let made = self.keyspace.start_scan(&exclusive, Box::new(recorder.clone()));
         assert_eq!(made.is_some(), self.active.len() < SCANS_MAX);
         let Some(scan) = made else { return };
-        let (reached, expected) = (ScanProgress::default(), self.model.clone());
+        let reached = ScanProgress::default();
+        let expected = self.model.clone();
         self.active.push(ActiveScan { scan, reached, recorder, expected });
     }
 
@@ -566,7 +580,8 @@ impl World {
             return;
         }
         let at = self.below(self.active.len() as u64) as usize;
-        let (keyspace, active) = (&self.keyspace, &mut self.active[at]);
+        let keyspace = &self.keyspace;
+        let active = &mut self.active[at];
         let proceed = (0..steps).all(|_| {
             let step = keyspace.scan_step(&active.scan, &mut active.reached);
             if let Some(StepOutcome::Fragments(collection_scan, Visit::Last)) = &step {
@@ -686,11 +701,13 @@ fn compare(found: &Model, expected: &Model) {
 
 #[test]
 fn scans_record_large_collections_at_the_snapshot_point() {
-    let (mut finished, mut begun) = (0, 0);
+    let mut finished = 0;
+    let mut begun = 0;
     for seed in 0..6 {
         let mut world = World::new(seed);
         for _ in 0..12 {
-            let (db, key) = (DbId::client(world.below(DBS.into())), world.key());
+            let db = DbId::client(world.below(DBS.into()));
+            let key = world.key();
             let entry = world.entry(&key);
             world.put(db, entry);
         }
@@ -734,7 +751,8 @@ fn memory_retained_only_for_scans_is_counted() {
                 break (object.heap_bytes(), entry);
             }
         };
-        let ((heap_bytes, entry), shard) = (large_one(), Keyspace::shard_of(b"k"));
+        let (heap_bytes, entry) = large_one();
+        let shard = Keyspace::shard_of(b"k");
         keyspace.lock(shard).insert(DbId::ZERO, Keyspace::hash(b"k"), entry);
         let keeps = [TestRecorder::default(), TestRecorder::default()];
         let scans = keeps.clone().map(|recorder| {

@@ -103,9 +103,11 @@ impl World {
     }
 
     fn write(&mut self) {
-        let (db, key, value) =
-            (DbId::client(self.below(DBS.into())), self.key(), i64::from(self.below(1 << 30)));
-        let (hash, index) = (Keyspace::hash(&key), Keyspace::shard_of(&key));
+        let db = DbId::client(self.below(DBS.into()));
+        let key = self.key();
+        let value = i64::from(self.below(1 << 30));
+        let hash = Keyspace::hash(&key);
+        let index = Keyspace::shard_of(&key);
         let db_key = (db, key.clone());
         match self.below(8) {
             0..3 => {
@@ -138,7 +140,8 @@ impl World {
     }
 
     fn rename(&mut self, db: DbId, key: &[u8]) {
-        let (to_db, to) = (DbId::client(self.below(DBS.into())), self.key());
+        let to_db = DbId::client(self.below(DBS.into()));
+        let to = self.key();
         let taken =
             self.keyspace.lock(Keyspace::shard_of(key)).remove(db, Keyspace::hash(key), key);
         let Some(entry) = taken else { return };
@@ -150,8 +153,8 @@ impl World {
     }
 
     fn flush_or_swap(&mut self) {
-        let (one, other) =
-            (DbId::client(self.below(DBS.into())), DbId::client(self.below(DBS.into())));
+        let one = DbId::client(self.below(DBS.into()));
+        let other = DbId::client(self.below(DBS.into()));
         match self.below(3) {
             0 => {
                 self.keyspace.each_shard(|_, shard| drop(shard.clear(one)));
@@ -180,7 +183,8 @@ impl World {
         self.model.retain(|(number, _), _| *number != db);
         let mut loaded: Vec<Shard> = (0..SHARD_COUNT).map(|_| Shard::default()).collect();
         for _ in 0..20 {
-            let (key, at) = (self.key(), self.expiry());
+            let key = self.key();
+            let at = self.expiry();
             let shard = &mut loaded[usize::from(Keyspace::shard_of(&key))];
             shard.insert(db, Keyspace::hash(&key), Entry::new(&key, NewValue::Int(7), at));
             self.model.insert((db, key), (7, at));
@@ -193,8 +197,10 @@ impl World {
     /// Runs one step of active expiry.
     fn expire(&mut self) {
         self.now = self.now + Millis(self.random.below(20));
-        let (shard, db) = (Keyspace::shard_of(&self.key()), DbId::client(self.below(DBS.into())));
-        let (model, now) = (&mut self.model, self.now);
+        let shard = Keyspace::shard_of(&self.key());
+        let db = DbId::client(self.below(DBS.into()));
+        let model = &mut self.model;
+        let now = self.now;
         let mut shard = self.keyspace.lock(shard);
         let has_more = shard.drain_expired(db, now, |ended| {
             let ExpiredItem::Key(entry) = ended else { panic!("{ended:?}") };
@@ -214,7 +220,8 @@ impl World {
         let made = self.keyspace.start_scan(&exclusive, Box::new(recorder.clone()));
         assert_eq!(made.is_some(), self.active.len() < SCANS_MAX);
         let Some(scan) = made else { return };
-        let (reached, expected) = (ScanProgress::default(), self.model.clone());
+        let reached = ScanProgress::default();
+        let expected = self.model.clone();
         self.active.push(ActiveScan { scan, reached, recorder, expected });
     }
 
@@ -334,7 +341,8 @@ fn one_step_finds_an_expired_key_in_a_large_table() {
 
 #[test]
 fn a_changed_expiry_takes_effect() {
-    let (mut shard, hash) = (Shard::default(), Keyspace::hash(b"k"));
+    let mut shard = Shard::default();
+    let hash = Keyspace::hash(b"k");
     shard.insert(DbId::ZERO, hash, Entry::new(b"k", NewValue::Int(1), Some(Millis(100))));
     shard.set_expire_at(DbId::ZERO, hash, b"k", Some(Millis(300)));
     assert!(!shard.drain_expired(DbId::ZERO, Millis(100), |item| panic!("{item:?}")));
@@ -459,7 +467,8 @@ fn watchers_are_notified_of_every_kind_of_change() {
         let mut shard = keyspace.lock(0);
         let hash = Keyspace::hash(b"k");
         shard.insert(DbId::ZERO, hash, Entry::new(b"k", NewValue::Int(1), None));
-        let (flag, ended) = (WatchFlag::default(), WatchFlag::default());
+        let flag = WatchFlag::default();
+        let ended = WatchFlag::default();
         shard.watch(DbId::ZERO, b"k", &flag, Millis(0));
         shard.watch(DbId::ZERO, b"k", &ended, Millis(0));
         shard.unwatch(DbId::ZERO, b"k", &ended);
@@ -498,7 +507,8 @@ fn check_expired_fields_are_removed(limits: values::HashLimits, is_inline: bool)
     put(b"all", &[Some(100), Some(50)]);
     put(b"none", &[Some(200)]);
     assert!(shard.db(DbId::ZERO).is_some_and(|db| db.may_have_expired(Millis(50))));
-    let (mut has_more, mut told) = (true, BTreeMap::new());
+    let mut has_more = true;
+    let mut told = BTreeMap::new();
     while has_more {
         has_more = shard.drain_expired(DbId::ZERO, Millis(100), |ended| {
             let ExpiredItem::Fields { key, fields, emptied, .. } = ended else {
@@ -581,7 +591,8 @@ fn an_emptied_database_is_freed() {
 
 #[test]
 fn a_flushed_database_is_saved_when_it_is_freed() {
-    let (keyspace, recorder) = (Keyspace::new(1), TestRecorder::default());
+    let keyspace = Keyspace::new(1);
+    let recorder = TestRecorder::default();
     for number in 0..100 {
         let key = format!("{{tag}}{number}").into_bytes();
         let entry = Entry::new(&key, NewValue::Int(number), None);

@@ -104,9 +104,10 @@ fn select_precedes_multi() {
 /// Returns the commands that the AOF and the replicas receive for a `SET` of each of `keys`. Key `b` is in database 1.
 fn propagated(keys: &[(&str, bool, bool)]) -> [String; 2] {
     let log = Log::new(Offset(0));
-    let (mut file, mut replica) =
-        (log.pinned_reader(Offset(0)).unwrap(), log.reader(Offset(0)).unwrap());
-    let (mut batch, mut overrides) = (Batch::new(), AofOverrides::default());
+    let mut file = log.pinned_reader(Offset(0)).unwrap();
+    let mut replica = log.reader(Offset(0)).unwrap();
+    let mut batch = Batch::new();
+    let mut overrides = AofOverrides::default();
     for &(key, file, replicas) in keys {
         let mark = batch.mark(0);
         batch.command(u32::from(key == "b"), &[b"SET", key.as_bytes(), b"v"]);
@@ -129,7 +130,10 @@ fn propagated(keys: &[(&str, bool, bool)]) -> [String; 2] {
 
 #[test]
 fn aof_and_replicas_can_receive_different_commands() {
-    let (all, none, file, replicas) = ((true, true), (false, false), (true, false), (false, true));
+    let all = (true, true);
+    let none = (false, false);
+    let file = (true, false);
+    let replicas = (false, true);
     for (keys, of_file, of_replicas) in [
         (
             &[("a", all), ("x", none), ("c", file), ("d", all)][..],
@@ -162,7 +166,8 @@ fn aof_only_commands_are_freed_once_read() {
     let mut file = log.pinned_reader(Offset(0)).unwrap();
     log.set_pinned_bytes_max(1000);
     let append_to_aof_only = || {
-        let (mut batch, mut overrides) = (Batch::new(), AofOverrides::default());
+        let mut batch = Batch::new();
+        let mut overrides = AofOverrides::default();
         let mark = batch.mark(0);
         batch.command(0, &[b"SET", b"k", &[0; 800]]);
         batch.propagate_only_to(mark, (true, false), &mut overrides);
@@ -421,7 +426,8 @@ proptest! {
                     prop_assert_eq!(log.append_raw(&model[at..]).0, model.len() as u64);
                 }
                 Step::Read(max) => if let Some(open) = &mut reader {
-                    let (from, mut out) = (open.position(), Vec::new());
+                    let from = open.position();
+                    let mut out = Vec::new();
                     let from_index = usize::try_from(from.0).unwrap();
                     match open.read(max, &mut out) {
                         Ok(len) => {

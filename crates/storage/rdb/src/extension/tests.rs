@@ -29,8 +29,10 @@ impl ExtensionValue for Sample {
 }
 
 const SAMPLE: DataType = DataType::new(ID, |fields, _| {
-    let (signed, unsigned) = (fields.signed()?, fields.unsigned()?);
-    let (float, double) = (fields.float()?, fields.double()?);
+    let signed = fields.signed()?;
+    let unsigned = fields.unsigned()?;
+    let float = fields.float()?;
+    let double = fields.double()?;
     Ok(ExtensionRef::new(Sample(signed, unsigned, float, double, fields.bytes()?)))
 });
 
@@ -56,7 +58,8 @@ fn snapshot(value: &ExtensionRef, has_aux: bool) -> Vec<u8> {
     if has_aux {
         writer.extension_aux(value).unwrap();
     }
-    let (mut out, attributes) = (Vec::new(), Attributes::default());
+    let mut out = Vec::new();
+    let attributes = Attributes::default();
     let mut encoder = Encoder::new(true);
     encoder.encode_key(&mut out, b"a", SavedValue::Extension(value), &attributes);
     encoder.encode_key(&mut out, b"b", SavedValue::String(crate::StringRef::Int(1)), &attributes);
@@ -96,7 +99,8 @@ fn fields_have_the_layout_of_redis_modules() {
 #[test]
 fn known_types_are_decoded_whether_or_not_unknown_ones_are_kept() {
     for (bytes, keeps_unknown) in [(&b"12"[..], false), (&[b'x'; 5000], true)] {
-        let (value, policy) = (sample(bytes), policy(&[SAMPLE], keeps_unknown));
+        let value = sample(bytes);
+        let policy = policy(&[SAMPLE], keeps_unknown);
         let saved = snapshot(&value, true);
         assert_eq!(items(&saved, policy).unwrap()[0], Item::ExtensionAux(value.clone()));
         assert_eq!(values(&saved, policy), [LoadedValue::Extension(value), LoadedValue::Int(1)]);
@@ -105,7 +109,8 @@ fn known_types_are_decoded_whether_or_not_unknown_ones_are_kept() {
 
 #[test]
 fn a_newer_encoding_is_retained_as_opaque() {
-    let (saved, policy) = (snapshot(&sample(b"hi"), true), policy(&[OLDER], true));
+    let saved = snapshot(&sample(b"hi"), true);
+    let policy = policy(&[OLDER], true);
     assert!(matches!(items(&saved, policy).unwrap()[0], Item::ModuleData(_)));
     assert!(matches!(values(&saved, policy)[..], [LoadedValue::Opaque(_), LoadedValue::Int(1)]));
 }

@@ -66,9 +66,11 @@ fn short(rest: &mut &[u8]) -> Option<u16> {
 /// Sets the bits `first..=last`. Bit 0 is the most significant bit of a byte.
 fn set(bits: &mut [u8], first: u64, last: u64) -> Option<()> {
     let byte = |bit: u64| usize::try_from(bit / 8).ok();
-    let (begin, end) = (byte(first)?, byte(last)?);
+    let begin = byte(first)?;
+    let end = byte(last)?;
     // `first % 8` and `last % 8` are below 8.
-    let (head, tail) = (0xff_u8 >> (first % 8), !(0x7f_u8 >> (last % 8)));
+    let head = 0xff_u8 >> (first % 8);
+    let tail = !(0x7f_u8 >> (last % 8));
     let bytes = bits.get_mut(begin..=end)?;
     match bytes {
         [one] => *one |= head & tail,
@@ -126,7 +128,8 @@ fn container(
 ) -> Option<()> {
     if has_runs {
         for _ in 0..short(rest)? {
-            let (first, more) = (u64::from(short(rest)?), u64::from(short(rest)?));
+            let first = u64::from(short(rest)?);
+            let more = u64::from(short(rest)?);
             set(bits, base + first, base + first + more)?;
         }
     } else if members <= LISTED_MAX {

@@ -68,7 +68,8 @@ impl Loader<'_> {
     fn members(&mut self) -> Result<LoadedValue, LoadError> {
         let count = self.source.length()?;
         let estimate = usize::try_from(count.min(PACKED_ELEMENTS_MAX)).unwrap_or(0) * ELEMENT_BYTES;
-        let (mut pack, mut packed) = (ListpackBuf::with_capacity(estimate), 0);
+        let mut pack = ListpackBuf::with_capacity(estimate);
+        let mut packed = 0;
         while packed < count && count <= PACKED_ELEMENTS_MAX {
             if pack.as_bytes().len() > PACKED_BYTES_MAX {
                 break;
@@ -104,7 +105,8 @@ impl Loader<'_> {
             value_type::SET_LISTPACK_EX => {
                 self.source.array::<8>()?;
                 let pack = self.pack_of(2, "a member without an expiry time")?;
-                let (mut elements, mut members) = (Listpack::of(&pack).iter(), Vec::new());
+                let mut elements = Listpack::of(&pack).iter();
+                let mut members = Vec::new();
                 while let (Some(member), Some(time)) = (elements.next(), elements.next()) {
                     members.push((member.to_vec(), self.packed_time(time)));
                 }

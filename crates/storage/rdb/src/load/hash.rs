@@ -74,7 +74,8 @@ impl Loader<'_> {
     fn plain_fields(&mut self) -> Result<Vec<HashField>, LoadError> {
         let (count, mut fields) = self.count()?;
         for _ in 0..count {
-            let (field, value) = (self.bytes()?, self.bytes()?);
+            let field = self.bytes()?;
+            let value = self.bytes()?;
             self.push_element(
                 &mut fields,
                 HashField { field, value, expire_at: None },
@@ -89,7 +90,8 @@ impl Loader<'_> {
         let (count, mut fields) = self.count()?;
         for _ in 0..count {
             let expire_at = self.time_since(earliest)?;
-            let (field, value) = (self.bytes()?, self.bytes()?);
+            let field = self.bytes()?;
+            let value = self.bytes()?;
             self.push_element(
                 &mut fields,
                 HashField { field, value, expire_at },
@@ -103,7 +105,8 @@ impl Loader<'_> {
     fn timed_fields(&mut self) -> Result<Vec<HashField>, LoadError> {
         let (count, mut fields) = self.count()?;
         for _ in 0..count {
-            let (field, value) = (self.bytes()?, self.bytes()?);
+            let field = self.bytes()?;
+            let value = self.bytes()?;
             let expire_at = unix_millis(i64::from_le_bytes(self.source.array()?));
             self.push_element(
                 &mut fields,
@@ -116,7 +119,8 @@ impl Loader<'_> {
 
     fn tripled(&mut self) -> Result<Vec<HashField>, LoadError> {
         let bytes = self.pack_of(3, "a field without a value or an expiry time")?;
-        let (mut elements, mut fields) = (Listpack::of(&bytes).iter(), Vec::new());
+        let mut elements = Listpack::of(&bytes).iter();
+        let mut fields = Vec::new();
         while let (Some(field), Some(value), Some(time)) =
             (elements.next(), elements.next(), elements.next())
         {

@@ -34,7 +34,8 @@ mod tests {
 
     #[test]
     fn field_pairs_specify_member_expiry() {
-        let (key, when) = ("keydb-subexpire-key", "keydb-subexpire-when");
+        let key = "keydb-subexpire-key";
+        let when = "keydb-subexpire-when";
         for (fields, expected) in [
             (&[(key, "m"), (when, "5")][..], Some(5)),
             (&[(key, "other"), (key, "m"), (when, "5")], Some(5)),

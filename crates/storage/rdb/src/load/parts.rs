@@ -51,7 +51,8 @@ mod tests {
         let mut writer = Writer::begin(Vec::new(), Options::default()).unwrap();
         writer.records(&record).unwrap();
         let bytes = writer.finish().unwrap();
-        let (mut loader, mut parts) = (Loader::new(&bytes[..]), Vec::new());
+        let mut loader = Loader::new(&bytes[..]);
+        let mut parts = Vec::new();
         while let Some(piece) = loader.next_piece(128 << 10, &mut |part| parts.push(part)).unwrap()
         {
             if let Piece::Item(Item::Key(key)) = piece {

@@ -94,7 +94,8 @@ impl Loader<'_> {
             }
             _ if !self.is_value(kind) => Err(unsupported(kind, offset)),
             _ => {
-                let (key, value) = (self.bytes()?, self.value(kind)?);
+                let key = self.bytes()?;
+                let value = self.value(kind)?;
                 Ok(Item::Key(LoadedKey { key, value, attributes }))
             }
         }

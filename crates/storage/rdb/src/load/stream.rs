@@ -60,7 +60,8 @@ impl Loader<'_> {
     }
 
     fn block(&mut self) -> Result<(StreamId, Vec<u8>), LoadError> {
-        let (id, pack) = (self.bytes()?, self.pack()?);
+        let id = self.bytes()?;
+        let pack = self.pack()?;
         let id = id.first_chunk().filter(|_| id.len() == 16).copied().map(id_of);
         if id.is_none() {
             self.unreadable("a stream block without an id");
@@ -69,7 +70,8 @@ impl Loader<'_> {
     }
 
     fn group(&mut self, kind: u8) -> Result<StreamGroup, LoadError> {
-        let (name, last_id) = (self.bytes()?, self.id_lengths()?);
+        let name = self.bytes()?;
+        let last_id = self.id_lengths()?;
         let entries_read = match kind {
             value_type::STREAM => None,
             _ => Some(self.source.length()?).filter(|&read| read != ENTRIES_READ_UNKNOWN),
@@ -96,7 +98,8 @@ impl Loader<'_> {
     }
 
     fn producers(&mut self) -> Result<StreamProducers, LoadError> {
-        let (duration_s, messages_max) = (self.source.length()?, self.source.length()?);
+        let duration_s = self.source.length()?;
+        let messages_max = self.source.length()?;
         let (count, mut producers) = self.count()?;
         for _ in 0..count {
             let name = self.bytes()?;
@@ -106,12 +109,14 @@ impl Loader<'_> {
             }
             producers.push(StreamProducer { name, messages });
         }
-        let (added, duplicates) = (self.source.length()?, self.source.length()?);
+        let added = self.source.length()?;
+        let duplicates = self.source.length()?;
         Ok(StreamProducers { duration_s, messages_max, producers, added, duplicates })
     }
 
     fn consumer(&mut self, kind: u8) -> Result<StreamConsumer, LoadError> {
-        let (name, seen_at) = (self.bytes()?, self.time()?);
+        let name = self.bytes()?;
+        let seen_at = self.time()?;
         let active_at = match kind {
             // Older versions store one time for both.
             value_type::STREAM | value_type::STREAM_2 => Some(seen_at),

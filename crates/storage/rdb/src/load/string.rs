@@ -79,8 +79,10 @@ impl Loader<'_> {
     }
 
     fn compressed(&mut self) -> Result<Vec<u8>, LoadError> {
-        let (compressed_len, len) = (self.source.length()?, self.source.length()?);
-        let (compressed_len, len) = (self.checked(compressed_len)?, self.checked(len)?);
+        let compressed_len = self.source.length()?;
+        let len = self.source.length()?;
+        let compressed_len = self.checked(compressed_len)?;
+        let len = self.checked(len)?;
         let offset = self.source.offset();
         let compressed = self.source.bytes(compressed_len)?;
         match lzf::decompress(&compressed, len) {

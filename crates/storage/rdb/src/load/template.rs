@@ -39,7 +39,8 @@ const LONG_NAMES: &str = "a hash whose template has very long names";
 impl Loader<'_> {
     /// Reads a template. All templates precede the keys.
     pub(super) fn take_template(&mut self) -> Result<(), LoadError> {
-        let (id, names) = (self.source.length()?, self.strings()?);
+        let id = self.source.length()?;
+        let names = self.strings()?;
         // Threads that decode keys share the templates, so they cannot change once keys have started.
         match Arc::get_mut(&mut self.templates).filter(|_| self.section == Section::Head) {
             Some(templates) => drop(templates.insert(id, names.into())),

@@ -72,9 +72,11 @@ fn ziplist(bytes: &[u8]) -> Option<(ListpackBuf, usize)> {
         return None;
     }
     let (&end, mut rest) = bytes.get(ZIPLIST_HEADER_LEN..)?.split_last()?;
-    let (mut pack, mut found) = (ListpackBuf::with_capacity(bytes.len()), 0);
+    let mut pack = ListpackBuf::with_capacity(bytes.len());
+    let mut found = 0;
     let last = usize::try_from(u32::from_le_bytes(*bytes.get(4..)?.first_chunk()?)).ok()?;
-    let (mut before, mut at) = (0, ZIPLIST_HEADER_LEN);
+    let mut before = 0;
+    let mut at = ZIPLIST_HEADER_LEN;
     while !rest.is_empty() {
         let len = rest.len();
         at = bytes.len() - 1 - len;
@@ -124,7 +126,8 @@ fn integer(head: u8, rest: &mut &[u8]) -> Option<i64> {
 fn zipmap(bytes: &[u8]) -> Option<ListpackBuf> {
     let (&count, rest) = bytes.split_first()?;
     let (&end, mut rest) = rest.split_last()?;
-    let (mut pack, mut found) = (ListpackBuf::with_capacity(bytes.len()), 0);
+    let mut pack = ListpackBuf::with_capacity(bytes.len());
+    let mut found = 0;
     while !rest.is_empty() {
         let len = zipmap_len(&mut rest)?;
         pack.push_back(take(&mut rest, len)?);

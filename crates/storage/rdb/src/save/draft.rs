@@ -80,7 +80,9 @@ impl Draft {
         encoder: &mut Encoder,
         write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (mut rest, mut gaps, mut out) = (&self.bytes[..], &self.gaps[..], Vec::new());
+        let mut rest = &self.bytes[..];
+        let mut gaps = &self.gaps[..];
+        let mut out = Vec::new();
         while let Some(gap) = take_length(&mut gaps) {
             let (plain, after) = rest.split_at(gap.min(rest.len()));
             rest = after;
@@ -175,7 +177,8 @@ impl LongText {
                 if sample.len() < SAMPLE_BYTES && self.left > 0 {
                     return;
                 }
-                let (mut compressor, mut compressed) = (Box::new(Compressor::new()), Vec::new());
+                let mut compressor = Box::new(Compressor::new());
+                let mut compressed = Vec::new();
                 compress_chunk(&mut compressor, sample, &mut compressed);
                 if compressed.len() <= sample.len() - sample.len() / SAMPLE_GAIN {
                     self.form = TextForm::Packed(compressed, compressor);
@@ -224,7 +227,8 @@ mod tests {
         let long = |number: usize| format!("the same again {number} ").repeat(10 + number * 40);
         let texts: Vec<String> = (0..40).map(|number| long(number % 20)).collect();
         let encode = |encoder: &mut Encoder, out: &mut Vec<u8>, number: usize| {
-            let (text, none) = (texts[number].as_bytes(), Attributes::default());
+            let text = texts[number].as_bytes();
+            let none = Attributes::default();
             let value = match number % 4 {
                 0 => SavedValue::String(StringRef::Bytes(text)),
                 1 => SavedValue::String(StringRef::Int(7)),
@@ -236,9 +240,10 @@ mod tests {
             };
             encoder.encode_key(out, text, value, &none);
         };
-        let (mut at_once, mut draft) = (Vec::new(), Draft::default());
-        let (mut packing, mut draft_encoder) =
-            (Encoder::new(true), Encoder::deferring_compression(true));
+        let mut at_once = Vec::new();
+        let mut draft = Draft::default();
+        let mut packing = Encoder::new(true);
+        let mut draft_encoder = Encoder::deferring_compression(true);
         for number in 0..texts.len() {
             encode(&mut packing, &mut at_once, number);
             draft.add(&mut draft_encoder, |encoder, out| encode(encoder, out, number));

@@ -88,7 +88,8 @@ impl<W: io::Write> Writer<W> {
     pub fn extension_aux(&mut self, value: &ExtensionRef) -> io::Result<()> {
         let when =
             if value.follows_keys() { module_field::AFTER_KEYS } else { module_field::BEFORE_KEYS };
-        let (mut encoder, mut part) = (std::mem::take(&mut self.encoder), vec![opcode::MODULE_AUX]);
+        let mut encoder = std::mem::take(&mut self.encoder);
+        let mut part = vec![opcode::MODULE_AUX];
         push_length(&mut part, value.module_type().0);
         encoder.push_field(&mut part, Field::Unsigned(when), &mut |_| {});
         // The data can be too large for a copy.

@@ -127,7 +127,8 @@ mod tests {
     #[test]
     fn fragments_match_the_complete_encoding() {
         let attributes = Attributes { expire_at: Some(Millis(77)), ..Attributes::default() };
-        let (a, b) = (Item::Bytes(b"a"), Item::Int(12));
+        let a = Item::Bytes(b"a");
+        let b = Item::Int(12);
         let at = Some(Millis(500));
         let fields = [
             SavedField { field: a, value: b, expire_at: at },
@@ -161,7 +162,8 @@ mod tests {
             [Dialect::Redis, Dialect::Valkey].map(|dialect| rows().map(|row| (dialect, row)));
         for (dialect, (value, outline, fragments)) in rows.into_iter().flatten() {
             let mut encoder = Encoder::new(true).with_dialect(dialect);
-            let (mut whole, mut parts) = (Vec::new(), Vec::new());
+            let mut whole = Vec::new();
+            let mut parts = Vec::new();
             encoder.encode_key(&mut whole, b"key", value, &attributes);
             encoder.begin_fragments(&mut parts, b"key", outline, &attributes);
             for fragment in fragments {

@@ -79,7 +79,8 @@ impl Encoder {
         if !matches!(self.packing, Compression::Immediate) {
             return false;
         }
-        let (begin, most) = (out.len(), bytes.len() - COMPRESSION_GAIN_MIN);
+        let begin = out.len();
+        let most = bytes.len() - COMPRESSION_GAIN_MIN;
         let compressed_len =
             COMPRESSOR.with_borrow_mut(|compressor| compressor.compress(bytes, most, out));
         let Some(compressed_len) = compressed_len else { return false };

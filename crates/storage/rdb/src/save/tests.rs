@@ -161,7 +161,8 @@ fn records_made_elsewhere_count_in_the_checksum() {
     let mut batch = Vec::new();
     let mut encoder = Encoder::new(true);
     for n in 0..100 {
-        let (key, value) = (format!("key:{n}"), format!("value {n} ").repeat(5));
+        let key = format!("key:{n}");
+        let value = format!("value {n} ").repeat(5);
         direct.string(key.as_bytes(), StringRef::Bytes(value.as_bytes()), &attributes).unwrap();
         let value = StringRef::Bytes(value.as_bytes());
         encoder.encode_string_key(&mut batch, key.as_bytes(), value, &attributes);

@@ -78,7 +78,9 @@ pub fn zip_text(bytes: &[u8]) -> Vec<u8> {
 
 /// Builds a ziplist from encoded entries.
 pub fn ziplist(entries: &[Vec<u8>]) -> Vec<u8> {
-    let (mut body, mut before, mut last) = (Vec::new(), 0, 10);
+    let mut body = Vec::new();
+    let mut before = 0;
+    let mut last = 10;
     for entry in entries {
         last = 10 + body.len();
         let mut whole = match u8::try_from(before) {

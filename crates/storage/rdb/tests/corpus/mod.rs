@@ -71,9 +71,10 @@ fn newest() -> Vec<Sample> {
         &[("hlen k", "2"), ("hmget k age name", "42 bob"), ("object encoding k", "listpack")];
     const MEMBERS: &[(&str, &str)] = &[("scard k", "2"), ("smismember k a b c", "1 1 0")];
     let time = EXPIRES_AT_MS.to_le_bytes();
-    let (names, packed) = ([text(b"age"), text(b"name")].concat(), listpack(&["age", "name"]));
-    let (values, listed) =
-        (listpack(&["7", "42", "bob"]), [&[0xc0, 42][..], &text(b"bob")].concat());
+    let names = [text(b"age"), text(b"name")].concat();
+    let packed = listpack(&["age", "name"]);
+    let values = listpack(&["7", "42", "bob"]);
+    let listed = [&[0xc0, 42][..], &text(b"bob")].concat();
     let array =
         [&[4, 1, 9, 0, 0][..], &text(b"hello"), &[1, 1], &time, &[2, 2], &time, &[8, 3, 1, b'x']];
     let timed = listpack(&["a", "4102444800000", "b", "0"]);
@@ -329,7 +330,8 @@ fn expiring_hashes() -> Vec<Sample> {
     let time = EXPIRES_AT_MS.to_le_bytes();
     let long = [&[0x81][..], &EXPIRES_AT_MS.to_be_bytes()].concat();
     let never = (-1_i64).to_le_bytes();
-    let (plain, timed) = ([text(b"f"), text(b"v")].concat(), [text(b"g"), text(b"w")].concat());
+    let plain = [text(b"f"), text(b"v")].concat();
+    let timed = [text(b"g"), text(b"w")].concat();
     let pack = listpack(&["g", "w", "4102444800000", "f", "v", "0"]);
     vec![
         sample(

@@ -92,7 +92,8 @@ impl Array {
 
     /// Returns the totals over the dense slices and over the sparse slices. O(slices).
     pub fn slice_stats(&self) -> (SliceStats, SliceStats) {
-        let (mut dense, mut sparse) = (SliceStats::default(), SliceStats::default());
+        let mut dense = SliceStats::default();
+        let mut sparse = SliceStats::default();
         for slice in self.slices.values() {
             let stats = if slice.is_dense() { &mut dense } else { &mut sparse };
             stats.slices += 1;
@@ -137,7 +138,8 @@ impl Array {
         if self.slices.is_empty() {
             self.slice_bits = limits.slice_size.checked_ilog2().unwrap_or(0).min(u16::BITS);
         }
-        let ((id, offset), size) = (self.locate(index), self.slice_size());
+        let (id, offset) = self.locate(index);
+        let size = self.slice_size();
         let slice = self.slices.entry(id).or_default();
         if slice.count() > 0 {
             self.slice_bytes -= slice.bytes();
@@ -154,7 +156,8 @@ impl Array {
     /// Panics if the range ends before it starts.
     pub fn remove(&mut self, range: RangeInclusive<u64>, limits: ArrayLimits) -> usize {
         let (low, high) = (self.locate(*range.start()), self.locate(*range.end()));
-        let (mut removed, mut emptied) = (0, Vec::new());
+        let mut removed = 0;
+        let mut emptied = Vec::new();
         for (&id, slice) in self.slices.range_mut(low.0..=high.0) {
             let offsets = offsets_in(id, low, high);
             let found = slice.range(offsets.clone()).count();
@@ -291,7 +294,8 @@ mod tests {
             sparse_max in prop::sample::select(vec![0, 3, 10]),
         ) {
             let limits = ArrayLimits { slice_size, sparse_min: 2, sparse_max };
-            let (mut array, mut model) = (Array::default(), BTreeMap::new());
+            let mut array = Array::default();
+            let mut model = BTreeMap::new();
             let mut earlier = (array.clone(), model.clone());
             for (step, (action, one, other, size)) in steps.into_iter().enumerate() {
                 let range = if action == 1 { one.min(other)..=one.max(other) } else { one..=one };

@@ -58,8 +58,8 @@ impl Form {
     #[allow(clippy::cast_sign_loss, reason = "two's complement is the format")]
     pub fn write(self, bytes: &mut [u8], offset: usize, number: i64) {
         let shift = self.shift(offset);
-        let (mask, new) =
-            (self.mask() << shift, (i128::from(number) as u128 & self.mask()) << shift);
+        let mask = self.mask() << shift;
+        let new = (i128::from(number) as u128 & self.mask()) << shift;
         let window = bytes.iter_mut().skip(offset / 8).take(WINDOW_BYTES);
         let [_, _, _, _, _, _, _, mask @ ..] = mask.to_be_bytes();
         let [_, _, _, _, _, _, _, new @ ..] = new.to_be_bytes();

@@ -39,7 +39,8 @@ pub fn ones(bytes: &[u8]) -> u64 {
 /// Counts the set bits in `first..=last`, which must be within `bytes`. O(N).
 pub fn ones_between(bytes: &[u8], first: usize, last: usize) -> u64 {
     let Some(covered) = bytes.get(first / 8..=last / 8) else { return 0 };
-    let (before, behind) = (u8::MAX >> (first % 8), u8::MAX >> (last % 8) >> 1);
+    let before = u8::MAX >> (first % 8);
+    let behind = u8::MAX >> (last % 8) >> 1;
     match covered {
         [] => 0,
         [only] => u64::from((only & before & !behind).count_ones()),
@@ -85,7 +86,8 @@ mod tests {
             a: prop::sample::Index, b: prop::sample::Index, wanted: bool,
         ) {
             let bits: Vec<bool> = (0..bytes.len() * 8).map(|at| bit(&bytes, at)).collect();
-            let (a, b) = (a.index(bits.len()), b.index(bits.len()));
+            let a = a.index(bits.len());
+            let b = b.index(bits.len());
             let (first, last) = (a.min(b), a.max(b));
             let inside = &bits[first..=last];
             let expected = inside.iter().filter(|bit| **bit).count() as u64;

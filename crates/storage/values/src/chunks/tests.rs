@@ -61,7 +61,8 @@ fn a_trim_reads_only_the_blocks_at_its_threshold() {
 
 #[test]
 fn a_copy_outlives_its_list() {
-    let (store, mut list) = (store(), List::default());
+    let store = store();
+    let mut list = List::default();
     for number in 0..1_000 {
         list.push(End::Right, format!("{number:500}").as_bytes(), ListLimits::default());
     }

@@ -59,11 +59,14 @@ impl Fixture {
 #[test]
 fn no_expiry_is_lost_while_the_table_grows_and_shrinks() {
     for seed in 0..36 {
-        let (mut random, mut fixture) = (Random::from_seed(seed), Fixture::default());
+        let mut random = Random::from_seed(seed);
+        let mut fixture = Fixture::default();
         let keys = 12 << (seed % 4 * 2);
-        let (rarity, lateness) = (1 + seed % 3 * 20, 1 + seed / 24 * 100);
+        let rarity = 1 + seed % 3 * 20;
+        let lateness = 1 + seed / 24 * 100;
         for step in 0..6_000 {
-            let (now, is_growing) = (Millis(step), step / 1_500 % 2 == 0);
+            let now = Millis(step);
+            let is_growing = step / 1_500 % 2 == 0;
             if random.one_in(10) == is_growing {
                 fixture.remove(random.below(keys));
             } else {
@@ -116,9 +119,12 @@ fn a_table_without_expiries_allocates_nothing() {
 #[test]
 fn collections_and_their_copies_find_an_expired_element_in_one_bucket() {
     const ELEMENTS: u64 = 2_000;
-    let (mut hash, mut set, mut sorted) = (Hash::default(), Set::default(), SortedSet::default());
+    let mut hash = Hash::default();
+    let mut set = Set::default();
+    let mut sorted = SortedSet::default();
     for number in 0..ELEMENTS {
-        let (name, at) = (number.to_le_bytes(), Some(Millis(number)));
+        let name = number.to_le_bytes();
+        let at = Some(Millis(number));
         hash.set(&name, b"v", at, HashLimits::default());
         set.add(&name, SetLimits::default());
         set.set_expire_at(&name, at);

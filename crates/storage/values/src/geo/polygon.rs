@@ -18,7 +18,9 @@ pub struct Polygon {
 impl Polygon {
     /// Creates a polygon. Its center is the mean direction of the vertices from the center of the Earth.
     pub fn new(vertices: Vec<Position>) -> Polygon {
-        let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
+        let mut x = 0.0;
+        let mut y = 0.0;
+        let mut z = 0.0;
         for vertex in &vertices {
             let (longitude, latitude) = (radians(vertex.longitude), radians(vertex.latitude));
             x += latitude.cos() * longitude.cos();

@@ -171,7 +171,8 @@ impl Position {
         if v == 0.0 {
             return latitude_distance(self.latitude, other.latitude);
         }
-        let (latitude, other) = (radians(self.latitude), radians(other.latitude));
+        let latitude = radians(self.latitude);
+        let other = radians(other.latitude);
         let u = ((other - latitude) / 2.0).sin();
         let a = u * u + latitude.cos() * other.cos() * v * v;
         2.0 * EARTH_RADIUS * a.sqrt().asin()

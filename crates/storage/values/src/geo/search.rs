@@ -91,7 +91,8 @@ impl Search {
             * match self.shape {
                 Shape::Circle { radius } => radius,
                 Shape::Box { width, height } => {
-                    let (width, height) = (width / 2.0, height / 2.0);
+                    let width = width / 2.0;
+                    let height = height / 2.0;
                     (width * width + height * height).sqrt()
                 }
             };

@@ -47,7 +47,8 @@ fn any_score_decodes_to_a_valid_position() {
 #[test]
 fn distances_match_redis() {
     let kept = |longitude, latitude| Position::of_score(position(longitude, latitude).score());
-    let (palermo, catania) = (kept(13.361_389, 38.115_556), kept(15.087_269, 37.502_669));
+    let palermo = kept(13.361_389, 38.115_556);
+    let catania = kept(15.087_269, 37.502_669);
     assert_eq!(format!("{:.4}", palermo.distance(catania)), "166274.1516");
     assert_eq!(format!("{:.4}", palermo.distance(palermo)), "0.0000");
 }
@@ -74,8 +75,10 @@ proptest! {
 
     #[test]
     fn distances_are_symmetric(one in coordinates(), other in coordinates()) {
-        let (one, other) = (position(one.0, one.1), position(other.0, other.1));
-        let (there, back) = (one.distance(other), other.distance(one));
+        let one = position(one.0, one.1);
+        let other = position(other.0, other.1);
+        let there = one.distance(other);
+        let back = other.distance(one);
         prop_assert!((there - back).abs() < 1e-6 && (0.0..2.1e7).contains(&there));
     }
 

@@ -128,7 +128,8 @@ impl Hash {
     fn enlarge(&mut self) -> &mut Fields {
         if let Form::Packed(_) = self.0 {
             let mut fields = Box::<Fields>::default();
-            let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
+            let mut name = itoa::Buffer::new();
+            let mut text = itoa::Buffer::new();
             self.as_ref().each(|field, value, expire_at| {
                 fields.insert(field.bytes(&mut name), value.bytes(&mut text), expire_at);
             });
@@ -460,9 +461,11 @@ mod tests {
         fn a_hash_is_a_map(steps in prop::collection::vec(
             (0..6u8, "[a-d0-2]{1,2}", "[0-9a]{0,6}", 1..100u64), 0..if cfg!(miri) { 20 } else { 60 }),
             limits in prop_oneof![Just(SMALL), Just(HashLimits::default())]) {
-            let (mut hash, mut model) = (Hash::default(), Model::new());
+            let mut hash = Hash::default();
+            let mut model = Model::new();
             for (step, field, value, at) in steps {
-                let (field, value) = (field.into_bytes(), value.into_bytes());
+                let field = field.into_bytes();
+                let value = value.into_bytes();
                 let at = (step % 3 == 0).then_some(Millis(at));
                 match step {
                     0..3 => {

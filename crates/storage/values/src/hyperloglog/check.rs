@@ -61,8 +61,11 @@ fn check_registers(random: &mut Random) -> Result<(), SelfTestError> {
 
 #[allow(clippy::cast_precision_loss, reason = "numbers far below 2^52")]
 fn check_estimates(random: &mut Random) -> Result<(), SelfTestError> {
-    let (seed, standard_error) = (random.next_u64(), ERROR_FACTOR / (REGISTERS as f64).sqrt());
-    let (mut sparse, mut large, mut checkpoint) = (empty(), empty(), 1);
+    let seed = random.next_u64();
+    let standard_error = ERROR_FACTOR / (REGISTERS as f64).sqrt();
+    let mut sparse = empty();
+    let mut large = empty();
+    let mut checkpoint = 1;
     become_dense(&mut large)?;
     for number in 1..=ELEMENTS_MAX {
         let seen = Observation::of(&(number ^ seed).to_le_bytes());

@@ -10,7 +10,8 @@ pub(super) const BYTES: usize = REGISTERS * BITS / 8;
 
 /// Returns the 2 bytes that contain register `at`, and its bit offset in them.
 fn window(registers: &[u8], at: usize) -> (u16, usize) {
-    let (byte, shift) = (at * BITS / 8, at * BITS % 8);
+    let byte = at * BITS / 8;
+    let shift = at * BITS % 8;
     let of = |at: usize| u16::from(registers.get(at).copied().unwrap_or(0));
     (of(byte) | of(byte + 1) << 8, shift)
 }
@@ -23,7 +24,8 @@ pub(super) fn get(registers: &[u8], at: usize) -> u8 {
 
 /// Raises a register to the observed value. Returns false if it was already at least that high.
 pub(super) fn raise(registers: &mut [u8], seen: Observation) -> bool {
-    let (at, run) = (seen.register, seen.run);
+    let at = seen.register;
+    let run = seen.run;
     if get(registers, at) >= run {
         return false;
     }

@@ -65,7 +65,9 @@ fn push_runs(out: &mut Vec<u8>, run: u8, len: usize) {
 pub(super) fn runs(
     registers: &[u8],
 ) -> impl Iterator<Item = Result<(u8, usize), HyperLogLogError>> {
-    let (mut at, mut covered, mut over) = (0, 0, false);
+    let mut at = 0;
+    let mut covered = 0;
+    let mut over = false;
     std::iter::from_fn(move || {
         if over || (at >= registers.len() && covered == REGISTERS) {
             return None;
@@ -90,7 +92,9 @@ struct OpcodeLocation {
 }
 
 fn find(registers: &[u8], register: usize) -> Result<OpcodeLocation, HyperLogLogError> {
-    let (mut at, mut first, mut before) = (0, 0, None);
+    let mut at = 0;
+    let mut first = 0;
+    let mut before = None;
     loop {
         let operation = Operation::at(registers, at).ok_or(HyperLogLogError::Corrupted)?;
         if register < first + operation.len {
@@ -162,7 +166,8 @@ fn join(bytes: &mut Vec<u8>, mut at: usize) {
 
 /// Formats the opcodes: `z:` and `Z:` with a length, and `v:` with a value and a length.
 pub(super) fn decoded(registers: &[u8]) -> String {
-    let (mut at, mut out) = (0, String::new());
+    let mut at = 0;
+    let mut out = String::new();
     while let Some(found) = Operation::at(registers, at) {
         let _ = match (found.run, found.bytes) {
             (0, 1) => write!(out, "z:{} ", found.len),

@@ -33,7 +33,8 @@ const REDIS_ABC: &[u8] = b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80`\xf3\x80P\xb1\x84K\x
 #[test]
 fn estimates_are_accurate_and_equal_in_both_encodings() {
     for count in [0, 1, 2, 10, 100, 1000, 5000, 20_000] {
-        let (sparse, dense) = (added(count, SPARSE_MAX), added(count, 0));
+        let sparse = added(count, SPARSE_MAX);
+        let dense = added(count, 0);
         assert_eq!(encoding(&sparse) == Ok(Encoding::Sparse), count <= 1000, "{count}");
         let estimated = estimate(&sparse).unwrap();
         assert_eq!(estimate(&dense), Ok(estimated));
@@ -52,7 +53,8 @@ fn estimates_are_accurate_and_equal_in_both_encodings() {
 
 #[test]
 fn unions_contain_both_inputs() {
-    let (mut union, mut all) = (Union::default(), empty());
+    let mut union = Union::default();
+    let mut all = empty();
     for bytes in [added(700, 0), added(300, SPARSE_MAX)] {
         union.add(&bytes).unwrap();
     }
@@ -104,7 +106,8 @@ proptest! {
 
     #[test]
     fn registers_match_the_model(seen in prop::collection::vec((0..REGISTERS, 1_u8..=51), 0..300)) {
-        let (mut model, mut bytes) = (vec![0; REGISTERS], empty());
+        let mut model = vec![0; REGISTERS];
+        let mut bytes = empty();
         for (register, run) in seen {
             let expected = run > model[register];
             let news = add(&mut bytes, Observation { register, run }, SPARSE_MAX);

@@ -258,7 +258,8 @@ impl Quicklist {
     /// Replaces the element at `index`, which must exist.
     pub(super) fn set(&mut self, index: usize, element: &[u8], limits: ListLimits) {
         let Some((at, offset)) = self.locate(index) else { return };
-        let (node, is_long) = (&self.nodes[at], limits.is_long(element.len()));
+        let node = &self.nodes[at];
+        let is_long = limits.is_long(element.len());
         let grown = node.len_bytes() + element.len();
         if node.is_long() && is_long {
             self.change(at, |node| *node = Node::of_long(element));
@@ -315,7 +316,8 @@ impl Quicklist {
         backwards: bool,
         limits: ListLimits,
     ) -> usize {
-        let (mut removed, mut is_gone) = (0, vec![false; self.nodes.len()]);
+        let mut removed = 0;
+        let mut is_gone = vec![false; self.nodes.len()];
         for step in 0..self.nodes.len() {
             if removed == count_max {
                 break;
@@ -363,7 +365,9 @@ impl Quicklist {
 
     /// Returns an upper bound on the size of `count` elements at `end`, without reading cold nodes. O(their nodes).
     pub fn bytes_at(&self, end: End, count: usize) -> usize {
-        let (mut nodes, mut seen, mut bytes) = (self.nodes.iter(), 0, 0);
+        let mut nodes = self.nodes.iter();
+        let mut seen = 0;
+        let mut bytes = 0;
         while seen < count
             && let Some(node) = if end == End::Left { nodes.next() } else { nodes.next_back() }
         {
@@ -412,7 +416,8 @@ impl Quicklist {
     /// Modifies a node and updates the totals.
     fn apply<T>(&mut self, at: usize, change: impl FnOnce(&mut Node) -> T) -> T {
         let node = &mut self.nodes[at];
-        let (bytes, compressed) = (node.heap_bytes(), usize::from(node.is_compressed()));
+        let bytes = node.heap_bytes();
+        let compressed = usize::from(node.is_compressed());
         let cold_bytes = node.cold_bytes();
         let result = change(node);
         self.cold_bytes = self.cold_bytes + node.cold_bytes() - cold_bytes;
@@ -463,7 +468,8 @@ impl Quicklist {
 
     /// Compresses or decompresses nodes after a change at `at`, according to their distance from the ends. O(depth).
     fn recompress(&mut self, at: usize, limits: ListLimits) {
-        let (depth, count) = (limits.compress_depth, self.nodes.len());
+        let depth = limits.compress_depth;
+        let count = self.nodes.len();
         if depth == 0 || (self.compressed == 0 && depth.saturating_mul(2) >= count) {
             return;
         }
@@ -480,7 +486,8 @@ impl Quicklist {
     }
 
     fn recompress_node(&mut self, at: usize, limits: ListLimits) {
-        let (depth, count) = (limits.compress_depth, self.nodes.len());
+        let depth = limits.compress_depth;
+        let count = self.nodes.len();
         if depth == 0 || at >= count {
             return;
         }
@@ -516,7 +523,8 @@ impl Chunked for Quicklist {
         while start < end && !self.nodes[start].is_movable() {
             start += 1;
         }
-        let (mut builder, mut at) = (SegmentBuilder::default(), start);
+        let mut builder = SegmentBuilder::default();
+        let mut at = start;
         while at < end && !builder.is_full() && self.nodes[at].is_movable() {
             builder.add(&self.nodes[at].open().bytes, self.nodes[at].count());
             at += 1;

@@ -160,7 +160,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
     fn behaves_as_a_deque(steps in prop::collection::vec(step(), 0..80), limits in limits()) {
-        let (mut list, mut model) = (List::default(), Model::new());
+        let mut list = List::default();
+        let mut model = Model::new();
         for step in steps {
             apply(&mut list, &mut model, step, limits);
             compare(&list, &model, limits);

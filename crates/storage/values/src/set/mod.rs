@@ -487,7 +487,8 @@ mod tests {
         #[test]
         fn behaves_as_a_set(steps in prop::collection::vec(
             (0..3u8, prop_oneof!["[a-c]{0,2}", "-?[0-9]{1,3}", "[0-9a-z]{6}"]), 0..60)) {
-            let (mut set, mut model) = (Set::default(), BTreeSet::new());
+            let mut set = Set::default();
+            let mut model = BTreeSet::new();
             let mut random = Random::from_seed(7);
             for (step, member) in steps {
                 let member = member.into_bytes();
@@ -519,9 +520,11 @@ mod tests {
 
         #[test]
         fn members_expire(steps in prop::collection::vec((0..5u8, 0..99u32, 0..50u64), 0..200)) {
-            let (mut set, mut model) = (Set::default(), BTreeMap::new());
+            let mut set = Set::default();
+            let mut model = BTreeMap::new();
             for (step, number, at) in steps {
-                let (member, at) = (format!("m{number}").into_bytes(), Millis(at));
+                let member = format!("m{number}").into_bytes();
+                let at = Millis(at);
                 match step {
                     0 => prop_assert_eq!(set.add(&member, SMALL), !model.contains_key(&member)),
                     1 => prop_assert_eq!(set.remove(&member), model.contains_key(&member)),

@@ -41,8 +41,8 @@ struct PreviousMember {
 
 impl PreviousMember {
     fn of(member: &[u8], found: Option<&Entry<()>>) -> PreviousMember {
-        let (score, expire_at) =
-            (found.map(SortedIndex::score_of), found.and_then(Entry::expire_at));
+        let score = found.map(SortedIndex::score_of);
+        let expire_at = found.and_then(Entry::expire_at);
         PreviousMember { member: member.into(), score, expire_at }
     }
 }

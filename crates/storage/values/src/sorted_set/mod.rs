@@ -76,7 +76,8 @@ impl Default for SortedSet {
 
 impl PartialEq for SortedSet {
     fn eq(&self, other: &SortedSet) -> bool {
-        let (one, other) = (self.as_ref(), other.as_ref());
+        let one = self.as_ref();
+        let other = other.as_ref();
         one.len() == other.len()
             && one.iter(0..one.len()).eq(other.iter(0..other.len()))
             && one.expiring().eq(other.expiring())

@@ -90,7 +90,8 @@ proptest! {
     #[test]
     fn both_encodings_behave_as_a_sorted_map(steps in steps(), entries in prop_oneof![Just(0usize), Just(10), Just(1000)]) {
         let limits = SortedSetLimits { entries, value: 64 };
-        let (mut set, mut model) = (SortedSet::default(), Model::default());
+        let mut set = SortedSet::default();
+        let mut model = Model::default();
         for step in steps {
             match step {
                 Step::Insert(number, score) => {
@@ -139,10 +140,13 @@ proptest! {
     #[test]
     fn members_expire(steps in prop::collection::vec((0..6u8, 0..99u16, 0..50u64), 0..200)) {
         let limits = SortedSetLimits::default();
-        let (mut set, mut model) = (SortedSet::default(), BTreeMap::new());
+        let mut set = SortedSet::default();
+        let mut model = BTreeMap::new();
         let mut scores = Model::default();
         for (step, number, at) in steps {
-            let (member, score, at) = (name(number), f64::from(number % 7), Millis(at));
+            let member = name(number);
+            let score = f64::from(number % 7);
+            let at = Millis(at);
             let is_there = model.contains_key(&member);
             match step {
                 0 | 1 => {

@@ -78,7 +78,9 @@ impl<'a> Block<'a> {
     /// Creates a view of the bytes of a pack as a block. Returns `None` if the block header is invalid.
     pub fn of(first: StreamId, bytes: ChunkBytes<'a>) -> Option<Block<'a>> {
         let mut cursor = Cursor { pack: Pack::of(&bytes), at: Position::START };
-        let (count, deleted, fields) = (cursor.count()?, cursor.count()?, cursor.count()?);
+        let count = cursor.count()?;
+        let deleted = cursor.count()?;
+        let fields = cursor.count()?;
         let fields_at = cursor.at;
         cursor.skip(fields)?;
         (cursor.int()? == 0).then_some(())?;
@@ -127,7 +129,9 @@ impl<'a> Block<'a> {
     /// Returns whether a block from an untrusted source is valid: every entry is complete and has the correct size, IDs
     /// increase, and the counts match the header.
     pub fn is_valid(&self) -> bool {
-        let (mut count, mut deleted, mut last) = (0, 0, None);
+        let mut count = 0;
+        let mut deleted = 0;
+        let mut last = None;
         let mut at = self.entries_at;
         while at != self.pack().end() {
             let Some(entry) = self.entry(at).filter(|entry| Some(entry.id) > last) else {
@@ -150,7 +154,8 @@ impl<'a> Block<'a> {
     /// Returns the live entries of an untrusted block, ignoring its stored counts, sizes and order. Returns `None` if
     /// an entry is incomplete.
     pub(crate) fn live_entries(&self) -> Option<Vec<Entry<'a>>> {
-        let (mut entries, mut at) = (Vec::new(), self.entries_at);
+        let mut entries = Vec::new();
+        let mut at = self.entries_at;
         while at != self.pack().end() {
             let entry = self.entry(at)?;
             at = entry.end;
@@ -162,7 +167,8 @@ impl<'a> Block<'a> {
     fn entry(&self, at: Position) -> Option<Entry<'a>> {
         let mut cursor = Cursor { pack: self.pack(), at };
         let flags = cursor.int()?;
-        let (ms, seq) = (cursor.int()?.cast_unsigned(), cursor.int()?.cast_unsigned());
+        let ms = cursor.int()?.cast_unsigned();
+        let seq = cursor.int()?.cast_unsigned();
         let id = StreamId::new(self.first.ms.wrapping_add(ms), self.first.seq.wrapping_add(seq));
         let shared = flags & SAME_FIELDS != 0;
         let fields = if shared { self.fields } else { cursor.count()? };
@@ -366,7 +372,8 @@ pub(super) fn mark_all_deleted(
     for location in locations.iter().rev() {
         pack.replace_int(location.at, location.flags | DELETED);
     }
-    let (count, deleted) = (counts.0 - locations.len(), counts.1 + locations.len());
+    let count = counts.0 - locations.len();
+    let deleted = counts.1 + locations.len();
     set_counts(pack, Some(to_int(count)), Some(to_int(deleted)));
 }
 
@@ -386,7 +393,8 @@ pub(super) fn drop_tombstones_above(pack: &mut PackBuf, first: StreamId, last: S
     let Some(block) = Block::of_pack(first, pack) else { return };
     let is_above = |entry: &Entry<'_>| entry.deleted && entry.id > last;
     let above = block.clone().backwards().take_while(is_above);
-    let (mut marks, mut elements) = (0, 0);
+    let mut marks = 0;
+    let mut elements = 0;
     for entry in above {
         marks += 1;
         // Include the size element.

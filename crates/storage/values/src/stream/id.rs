@@ -84,7 +84,8 @@ impl StreamId {
 
     /// Formats the ID as `ms-seq` for the protocol.
     pub fn to_bytes(self) -> Vec<u8> {
-        let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut ms = itoa::Buffer::new();
+        let mut seq = itoa::Buffer::new();
         [ms.format(self.ms), "-", seq.format(self.seq)].concat().into_bytes()
     }
 }
@@ -96,7 +97,8 @@ fn number(text: &[u8]) -> Option<u64> {
 
 impl fmt::Display for StreamId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut ms = itoa::Buffer::new();
+        let mut seq = itoa::Buffer::new();
         write!(f, "{}-{}", ms.format(self.ms), seq.format(self.seq))
     }
 }

@@ -36,7 +36,8 @@ impl Stream {
         let old = self.blocks.range(..=id).next_back().or(self.blocks.first_key_value());
         let first = old.map(|(&first, _)| first);
         let block = old.and_then(|(&first, pack)| pack.open(first));
-        let (mut rebuilt, mut is_added) = (Stream::default(), false);
+        let mut rebuilt = Stream::default();
+        let mut is_added = false;
         for entry in block.into_iter().flat_map(Block::entries).filter(|entry| !entry.deleted) {
             if !is_added && entry.id >= id {
                 rebuilt.add(id, pairs, limits)?;
@@ -68,7 +69,8 @@ mod tests {
 
     #[test]
     fn entries_end_up_in_order() {
-        let (mut stream, limits) = (Stream::default(), Limits { block_bytes: 0, block_entries: 3 });
+        let mut stream = Stream::default();
+        let limits = Limits { block_bytes: 0, block_entries: 3 };
         // The multiples of 7 modulo 23 visit every number from 1 to 22.
         for ms in (1..23).map(|step| step * 7 % 23) {
             stream

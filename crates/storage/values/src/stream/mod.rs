@@ -187,7 +187,8 @@ impl Stream {
         let mut is_added = false;
         if let Some(mut last) = self.blocks.last_entry() {
             let last_bytes = last.get().len_bytes();
-            let (first, pack) = (*last.key(), stored::edit(last.get_mut(), &mut self.cold_bytes));
+            let first = *last.key();
+            let pack = stored::edit(last.get_mut(), &mut self.cold_bytes);
             let fits = pack.view().listpack_len() + size < bytes_max;
             is_added = block::add(pack, first, id, pairs, |entries| {
                 fits && (limits.block_entries == 0 || entries < limits.block_entries)
@@ -222,7 +223,8 @@ impl Stream {
     pub fn set_last_id(&mut self, id: StreamId) {
         self.last_id = id;
         let Some(mut last) = self.blocks.last_entry() else { return };
-        let (first, before) = (*last.key(), last.get().len_bytes());
+        let first = *last.key();
+        let before = last.get().len_bytes();
         if last.get().open(first).and_then(Block::last_id).is_none_or(|last| last <= id) {
             return;
         }

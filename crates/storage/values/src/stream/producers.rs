@@ -98,7 +98,8 @@ pub struct Producers {
 impl Producers {
     /// Creates a state without messages.
     pub fn new(window: Window) -> Producers {
-        let (by_name, duplicates) = (BTreeMap::new(), Counter::default());
+        let by_name = BTreeMap::new();
+        let duplicates = Counter::default();
         Producers { window, by_name, added: 0, duplicates, bytes: 0, sweep_in: 0 }
     }
 
@@ -191,7 +192,9 @@ impl Producers {
 /// Derives the name of a message from its alternating fields and values, regardless of the order of the pairs. The
 /// result equals that of Redis, so that duplicates are recognized after a migration.
 pub fn message_name(pairs: &[&[u8]]) -> [u8; 16] {
-    let (mut sums, mut parity, mut text) = ([0u64; 2], [0u64; 2], Vec::new());
+    let mut sums = [0u64; 2];
+    let mut parity = [0u64; 2];
+    let mut text = Vec::new();
     for [field, value] in pairs.as_chunks::<2>().0 {
         text.clear();
         text.extend_from_slice(field);

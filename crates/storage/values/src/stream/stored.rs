@@ -87,7 +87,8 @@ impl Stream {
     /// cold blocks. O(their blocks).
     pub fn measure_from(&self, from: StreamId, count_max: usize) -> (usize, usize) {
         let first = self.blocks.range(..=from).next_back();
-        let (mut count, mut bytes) = (0, first.map_or(0, |(_, block)| block.len_bytes()));
+        let mut count = 0;
+        let mut bytes = first.map_or(0, |(_, block)| block.len_bytes());
         for (_, block) in self.blocks.range(from..) {
             if count >= count_max {
                 break;
@@ -131,7 +132,8 @@ impl Chunked for Stream {
         let (Some(from), Some(last)) = (ids.nth(1), ids.next_back()) else { return 0 };
         let from = from.max(StreamId::from_bits(cursor)).min(last);
         let mut inner = self.blocks.range_mut((Included(from), Excluded(last)));
-        let (mut builder, mut taken) = (SegmentBuilder::default(), Vec::new());
+        let mut builder = SegmentBuilder::default();
+        let mut taken = Vec::new();
         for (_, block) in inner.by_ref().take(STEP_CHUNKS_MAX) {
             if block.cold_bytes() == 0 && block.unique_mut().is_some() {
                 builder.add(&block.read(), block.count());

@@ -75,7 +75,8 @@ fn apply(stream: &mut Stream, model: &mut Model, step: Step) {
 proptest! {
     #[test]
     fn behaves_as_a_map(steps in proptest::collection::vec(step(), 0..60)) {
-        let (mut stream, mut model) = (Stream::default(), Model::new());
+        let mut stream = Stream::default();
+        let mut model = Model::new();
         for step in steps {
             apply(&mut stream, &mut model, step);
             prop_assert_eq!(stream.len(), model.len() as u64);
@@ -112,7 +113,8 @@ proptest! {
         min_ms in 0..60_u64,
         by_len: bool,
     ) {
-        let (mut stream, mut model) = (Stream::default(), Model::new());
+        let mut stream = Stream::default();
+        let mut model = Model::new();
         for step in steps {
             apply(&mut stream, &mut model, step);
         }
@@ -199,7 +201,8 @@ fn block_of_wide_flags(entries: u8) -> Vec<u8> {
     for seq in 0..entries {
         elements.extend([vec![0xf1, 2, 0, 3], int(0), int(seq), word(b'v'), int(4)]);
     }
-    let (count, body) = (u16::try_from(elements.len()).unwrap(), elements.concat());
+    let count = u16::try_from(elements.len()).unwrap();
+    let body = elements.concat();
     let len = u32::try_from(body.len() + 7).unwrap();
     [&len.to_le_bytes()[..], &count.to_le_bytes(), &body, b"\xff"].concat()
 }
@@ -258,7 +261,9 @@ proptest! {
     fn lag_is_the_unread_count_or_unknown(
         steps in proptest::collection::vec((step(), 0..4), 1..60),
     ) {
-        let (mut stream, mut model, mut was_deleted) = (Stream::default(), Model::default(), false);
+        let mut stream = Stream::default();
+        let mut model = Model::default();
+        let mut was_deleted = false;
         stream.add_group(b"g", Group::new(StreamId::MIN, None));
         for (step, reads) in steps {
             was_deleted |= matches!(step, Step::Delete(_));
@@ -281,7 +286,8 @@ proptest! {
 #[test]
 fn counters_saturate_at_i64_max() {
     let most = i64::MAX.unsigned_abs();
-    let (mut stream, id) = (Stream::default(), StreamId::new(1, 0));
+    let mut stream = Stream::default();
+    let id = StreamId::new(1, 0);
     stream.entries_added = u64::MAX;
     stream.add(id, &[b"f", b"v"], LIMITS).unwrap();
     stream.add_group(b"g", Group::new(StreamId::MIN, Some(u64::MAX)));

@@ -40,7 +40,8 @@ impl Stream {
 
     /// Calls `each` with the ID of every entry that a trim would remove.
     pub fn each_trimmed(&self, trim: Trim, mut each: impl FnMut(StreamId)) {
-        let (mut left, mut gone) = (self.len, 0);
+        let mut left = self.len;
+        let mut gone = 0;
         for (&first, pack) in &self.blocks {
             let Some(block) = pack.open(first) else { return };
             let count = block.count as u64;
@@ -71,7 +72,8 @@ impl Stream {
     /// O(entries that every group has read).
     pub fn acknowledged_to_trim(&self, trim: Trim) -> Vec<StreamId> {
         let read = self.groups.values().map(|group| group.last_id).min().unwrap_or(StreamId::MAX);
-        let (mut left, mut ids) = (self.len, Vec::new());
+        let mut left = self.len;
+        let mut ids = Vec::new();
         for (&first, pack) in self.blocks.range(..=read) {
             let Some(block) = pack.open(first) else { break };
             let step = self.next_step((first, pack), left, ids.len() as u64, trim);
@@ -125,7 +127,8 @@ impl Stream {
         let at = *first.key();
         let before = first.get().len_bytes();
         let Some(block) = first.get().open(at) else { return 0 };
-        let (count, deleted) = (block.count, block.deleted);
+        let count = block.count;
+        let deleted = block.deleted;
         let mut left = self.len;
         let mut locations = Vec::new();
         for entry in block.entries().filter(|entry| !entry.deleted) {

@@ -75,7 +75,8 @@ mod tests {
 
     #[track_caller]
     fn check(stream: &Stream, expected: &[u64], new_entries: u64) {
-        let (group, lag) = (stream.group(b"g").unwrap(), new_entries + expected.len() as u64);
+        let group = stream.group(b"g").unwrap();
+        let lag = new_entries + expected.len() as u64;
         assert_eq!(stream.undelivered(group).map(|id| id.ms).collect::<Vec<_>>(), expected);
         assert_eq!((stream.lag(group), stream.counted_lag(group)), (Some(lag), lag));
         assert_eq!(stream.first_unacknowledged(group), expected.first().copied().map(id));

@@ -29,7 +29,8 @@ impl SharedBytes {
         if buffer.capacity() - part.len() > part.len() / OVERHEAD_DIVISOR {
             return None;
         }
-        let (head, tail) = (head.try_into().ok()?, tail.try_into().ok()?);
+        let head = head.try_into().ok()?;
+        let tail = tail.try_into().ok()?;
         Some(SharedBytes { buffer: Arc::clone(buffer), head, tail })
     }
 
@@ -39,7 +40,8 @@ impl SharedBytes {
     }
 
     fn make_mut(&mut self) -> &mut Vec<u8> {
-        let (head, tail) = (self.head as usize, self.tail as usize);
+        let head = self.head as usize;
+        let tail = self.tail as usize;
         (self.head, self.tail) = (0, 0);
         let buffer = Arc::make_mut(&mut self.buffer);
         buffer.truncate(buffer.len() - tail);
@@ -147,7 +149,8 @@ mod tests {
         assert_eq!(*string, [&[7; 1_000][..], &[8]].concat());
         assert_eq!(*reply, [7; 1_000]);
         // The last reference is changed in place.
-        let (start, mut string) = (reply.buffer.as_ptr(), Buffer::Shared(reply));
+        let start = reply.buffer.as_ptr();
+        let mut string = Buffer::Shared(reply);
         assert_eq!(string.make_mut().as_ptr(), start);
         assert_eq!(*string, [7; 1_000]);
     }

@@ -20,7 +20,8 @@ pub(crate) fn parse_short_decimal(text: &[u8]) -> Option<f64> {
     if unsigned.len() > 15 || !unsigned.first()?.is_ascii_digit() {
         return None;
     }
-    let (mut digits, mut scale) = (0_u64, None::<u64>);
+    let mut digits = 0_u64;
+    let mut scale = None::<u64>;
     for &byte in unsigned {
         match byte {
             b'0'..=b'9' => {
@@ -90,7 +91,8 @@ mod tests {
     #[test]
     fn short_decimals_equal_the_general_parser() {
         const ALPHABET: &[u8] = b"000123456789012345678999..-e";
-        let (mut random, mut accepted) = (Random::from_seed(42), 0);
+        let mut random = Random::from_seed(42);
+        let mut accepted = 0;
         let mut below = |bound: usize| usize::try_from(random.below(bound as u64)).unwrap();
         for _ in 0..50_000 {
             let text: Vec<u8> = (0..below(19)).map(|_| ALPHABET[below(ALPHABET.len())]).collect();

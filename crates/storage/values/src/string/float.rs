@@ -92,7 +92,8 @@ impl Extended {
             return None;
         };
         let base = exponent.min(other);
-        let (shift, other_shift) = (exponent.abs_diff(base), other.abs_diff(base));
+        let shift = exponent.abs_diff(base);
+        let other_shift = other.abs_diff(base);
         if shift.max(other_shift) < MANTISSA_BITS.unsigned_abs() - 1 {
             // Both operands fit in 127 bits, so their sum fits in 128.
             let left = u128::from(mantissa) << shift;
@@ -159,7 +160,8 @@ fn shift_rounding(value: u128, shift: u64) -> u128 {
     match shift {
         0 => value,
         1..128 => {
-            let (quotient, half) = (value >> shift, 1 << (shift - 1));
+            let quotient = value >> shift;
+            let half = 1 << (shift - 1);
             let rest = value & ((1 << shift) - 1);
             quotient + u128::from(rest > half || (rest == half && quotient & 1 == 1))
         }

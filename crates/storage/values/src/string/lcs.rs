@@ -87,7 +87,8 @@ pub fn common_idx(
 ) -> Result<Common, StringError> {
     check_size(a, b, table_bytes_max)?;
     let table = Table::fill(a, b);
-    let (mut i, mut j) = (a.len(), b.len());
+    let mut i = a.len();
+    let mut j = b.len();
     let mut matches = Vec::new();
     let mut open: Option<Match> = None;
     let mut close = |open: &mut Option<Match>| {
@@ -158,7 +159,8 @@ mod tests {
 
     #[test]
     fn the_documented_example() {
-        let (a, b) = (b"ohmytext", b"mynewtext");
+        let a = b"ohmytext";
+        let b = b"mynewtext";
         assert_eq!(common_text(a, b, MAX).unwrap(), b"mytext");
         assert_eq!(common_len(a, b, MAX), Ok(6));
         let all = [Match { a: (4, 7), b: (5, 8) }, Match { a: (2, 3), b: (0, 1) }];
@@ -185,7 +187,8 @@ mod tests {
     proptest! {
         #[test]
         fn runs_are_common_ordered_and_add_up(a in "[ab]{0,40}", b in "[abc]{0,40}") {
-            let (a, b) = (a.as_bytes(), b.as_bytes());
+            let a = a.as_bytes();
+            let b = b.as_bytes();
             let common = common_idx(a, b, 0, MAX).unwrap();
             prop_assert_eq!(common.len, common_len(a, b, MAX).unwrap());
             prop_assert_eq!(common.matches.iter().map(Match::len).sum::<usize>(), common.len);

@@ -139,7 +139,8 @@ impl From<i64> for LongDouble {
 
 impl From<f64> for LongDouble {
     fn from(number: f64) -> LongDouble {
-        let (bits, negative) = (number.to_bits(), number.is_sign_negative());
+        let bits = number.to_bits();
+        let negative = number.is_sign_negative();
         let fraction = bits & ((1 << 52) - 1);
         match (bits >> 52 & 0x7ff).cast_signed() {
             0 => LongDouble::scaled(negative, fraction, -1074),

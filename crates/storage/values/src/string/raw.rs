@@ -254,7 +254,8 @@ impl Drop for Chunked {
     fn drop(&mut self) {
         if !self.sinks.is_empty() {
             self.fit();
-            let (bytes, epochs) = (mem::take(&mut self.bytes), mem::take(&mut self.epochs));
+            let bytes = mem::take(&mut self.bytes);
+            let epochs = mem::take(&mut self.epochs);
             let journal = Journal::default();
             self.sinks.transfer(|sinks| {
                 Box::new(RawString::Chunked(Box::new(Chunked { bytes, sinks, epochs, journal })))

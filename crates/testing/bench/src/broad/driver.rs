@@ -88,7 +88,8 @@ impl Driver {
             return self.measure_jobs(server, step);
         }
         self.run(plan.warm_ms)?;
-        let (before_ns, began_us) = (server.cpu_ns()?, monotonic_us());
+        let before_ns = server.cpu_ns()?;
+        let began_us = monotonic_us();
         let operations = self.run(plan.window_ms)?;
         let elapsed_us = monotonic_us() - began_us;
         let cpu_ns = server.cpu_ns()?.saturating_sub(before_ns);
@@ -104,7 +105,8 @@ impl Driver {
 
     /// Generates traffic for at least `span_ms`, and returns the number of operations.
     fn run(&mut self, span_ms: u64) -> Outcome<u64> {
-        let (end_us, mut operations) = (monotonic_us() + span_ms * 1000, 0);
+        let end_us = monotonic_us() + span_ms * 1000;
+        let mut operations = 0;
         while operations == 0 || monotonic_us() < end_us {
             operations += match self.traffic {
                 Traffic::Requests { connections, pipeline } => {

@@ -99,7 +99,8 @@ impl State {
             connections.extend(self.create(server.port(), items)?);
             // Background work that the requests have caused is not an idle cost.
             wait::pause(round);
-            let (before_ns, began_us) = (server.cpu_ns()?, monotonic_us());
+            let before_ns = server.cpu_ns()?;
+            let began_us = monotonic_us();
             wait::pause(round * u32::try_from(with.plan.rounds)?);
             let used_us = server.cpu_ns()?.saturating_sub(before_ns) / 1000;
             Ok(100.0 * float(used_us) / float(monotonic_us() - began_us))

@@ -118,10 +118,11 @@ mod tests {
     #[test]
     fn a_win_and_a_loss_by_the_same_factor_mirror_each_other() {
         let row = |name, ratios| Row { name, rate: None, ratios };
-        let (win, loss) =
-            (row("win", [Some(2.0), Some(0.5), None]), row("loss", [Some(0.5), Some(2.0), None]));
+        let win = row("win", [Some(2.0), Some(0.5), None]);
+        let loss = row("loss", [Some(0.5), Some(2.0), None]);
         let svg = draw(&[&win, &loss]).unwrap();
-        let (wins, losses) = (bars(&svg, "#2456B3"), bars(&svg, "#D95F02"));
+        let wins = bars(&svg, "#2456B3");
+        let losses = bars(&svg, "#D95F02");
         assert_eq!((wins.len(), losses.len()), (2, 2), "{svg}");
         for ([center, right], [left, loss_center]) in wins.into_iter().zip(losses) {
             assert_eq!(center, loss_center);

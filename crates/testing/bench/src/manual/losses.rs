@@ -33,7 +33,8 @@ struct Comparison<'a> {
 }
 
 fn compare<'a>(table: &'a Table, row: &'a [String]) -> Option<Comparison<'a>> {
-    let (title, name) = (table.header[0].as_str(), row[0].as_str());
+    let title = table.header[0].as_str();
+    let name = row[0].as_str();
     let mentions = |word: &&str| title.contains(word) || name.contains(word);
     if CONDITIONS.iter().any(mentions) {
         return None;
@@ -91,7 +92,8 @@ mod tests {
     use crate::manual::environment::Environment;
 
     fn block(link: &str, text: &str) -> Block {
-        let (environment, tables) = (Environment::default(), Table::all(text));
+        let environment = Environment::default();
+        let tables = Table::all(text);
         Block { name: String::new(), link: link.into(), environment, tables }
     }
 

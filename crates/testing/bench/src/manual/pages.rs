@@ -96,7 +96,9 @@ fn markers(name: &str) -> [String; 2] {
 
 fn parse(path: &str, page: &str) -> Outcome<Vec<Block>> {
     let file = if path == MAIN_PAGE { "" } else { path.trim_start_matches("docs/") };
-    let (mut blocks, mut heading, mut lines) = (Vec::new(), "", page.lines());
+    let mut blocks = Vec::new();
+    let mut heading = "";
+    let mut lines = page.lines();
     while let Some(line) = lines.next() {
         if line.starts_with('#') {
             heading = line.trim_start_matches(['#', ' ']);

@@ -73,7 +73,8 @@ impl<'a> Summary<'a> {
             let table = block.tables.iter().find(|table| table.header[0] == title);
             table.ok_or_else(|| Failure::new(format!("`production` has no table \"{title}\"")))
         };
-        let (ratios, rates) = (table(RATIOS)?, table(THROUGHPUT)?);
+        let ratios = table(RATIOS)?;
+        let rates = table(THROUGHPUT)?;
         let rows = ratios.rows.iter().map(|row| Row {
             name: &row[0],
             rate: rates.value(&row[0], "Redoubt"),

@@ -50,7 +50,8 @@ fn settings(setup: Setup, bus_port: u16) -> Vec<String> {
 impl Group {
     /// Starts the servers and waits until the replicas are in sync.
     pub(super) fn start(program: &Program, directory: &Path, setup: Setup) -> Outcome<Group> {
-        let (bus_port, is_encrypted) = (ports::free(1)?, setup == Setup::Tls);
+        let bus_port = ports::free(1)?;
+        let is_encrypted = setup == Setup::Tls;
         let config = ServerConfig::unpinned("primary", program, settings(setup, bus_port));
         let mut primary = Server::start(ServerConfig { is_encrypted, ..config }, directory)?;
         let port = primary.encrypted().map_or(primary.port(), |(port, _)| *port).to_string();

@@ -35,7 +35,8 @@ pub(super) fn store(port: u16, documents: &[Document], shift: usize) -> Outcome 
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(Duration::from_millis(LIMIT_MS)))?;
     let mut replies = BufReader::new(stream.try_clone()?);
-    let (mut requests, mut reply) = (Vec::new(), String::new());
+    let mut requests = Vec::new();
+    let mut reply = String::new();
     for first in (0..documents.len()).step_by(BATCH) {
         let numbers = first..documents.len().min(first + BATCH);
         requests.clear();

@@ -170,10 +170,12 @@ pub(super) fn measure_latency(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
     subject.create_index(UNSORTABLE_SCHEMA)?;
     subject.store(&documents, 0)?;
     fill(subject.server.port(), GET_TEN.data[0], plan.keys)?;
-    let (keys, seed) = (plan.keys, plan.seed);
+    let keys = plan.keys;
+    let seed = plan.seed;
     let load = Load { workload: GET_TEN, connections: CONNECTIONS, pipeline: 1, keys, seed };
     let mut generator = subject.server.generator(&load)?;
-    let (mut idle, mut busy) = (Vec::new(), Vec::new());
+    let mut idle = Vec::new();
+    let mut busy = Vec::new();
     for _ in 0..plan.rounds {
         let mut p99_us = || Ok(float(client_latency::measure(&mut generator, plan)?.p99_us));
         idle.push(p99_us()?);

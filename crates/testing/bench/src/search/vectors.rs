@@ -71,7 +71,8 @@ impl Embeddings {
     fn tune(&self, wire: &mut Wire) -> Outcome<Tuning> {
         let mut ef = NEIGHBORS;
         while ef <= EF_MAX {
-            let (searches, mut found) = (self.searches(ef), 0);
+            let searches = self.searches(ef);
+            let mut found = 0;
             for (reply, nearest) in wire.replies(searches.iter())?.iter().zip(&self.nearest) {
                 reply.as_error().map_or(Ok(()), |error| Err(Failure::new(error)))?;
                 found += reply.items().iter().filter(|key| nearest.contains(&key.text())).count();

@@ -75,7 +75,8 @@ pub(super) fn under_writes<T>(
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let writer = scope.spawn(|| -> Outcome {
-            let (mut wire, mut random) = (connect(port)?, Random::from_seed(version));
+            let mut wire = connect(port)?;
+            let mut random = Random::from_seed(version);
             while !is_over.load(Ordering::Acquire) {
                 // Error replies are expected after a switchover.
                 wire.replies(sets((0..BATCH).map(|_| random.below(keys)), version).iter())?;

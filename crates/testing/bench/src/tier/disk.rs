@@ -24,8 +24,8 @@ pub(super) struct DiskSpeed {
 
 /// Measures the file system of `directory`, for `span_ms` per result.
 pub(super) fn measure(directory: &Path, span_ms: u64) -> Outcome<DiskSpeed> {
-    let (file, mut buffer) =
-        (SystemDisk.block_file(directory)?, vec![1; WRITE_BYTES + BLOCK_BYTES]);
+    let file = SystemDisk.block_file(directory)?;
+    let mut buffer = vec![1; WRITE_BYTES + BLOCK_BYTES];
     for number in 0..WRITES {
         file.write_blocks(number * WRITE_BYTES as u64, aligned(&mut buffer))?;
     }
@@ -44,9 +44,11 @@ pub(super) fn measure(directory: &Path, span_ms: u64) -> Outcome<DiskSpeed> {
 
 /// Reads random blocks for `span_ms`, and returns their number.
 fn read(file: &dyn BlockFile, seed: u64, span_ms: u64) -> io::Result<u64> {
-    let (mut random, mut buffer, mut reads) =
-        (Random::from_seed(seed), vec![0; 2 * BLOCK_BYTES], 0);
-    let (end, block) = (clock::monotonic_us() + span_ms * 1000, BLOCK_BYTES as u64);
+    let mut random = Random::from_seed(seed);
+    let mut buffer = vec![0; 2 * BLOCK_BYTES];
+    let mut reads = 0;
+    let end = clock::monotonic_us() + span_ms * 1000;
+    let block = BLOCK_BYTES as u64;
     while clock::monotonic_us() < end {
         file.read_blocks(
             random.below(WRITES * WRITE_BYTES as u64 / block) * block,
@@ -59,7 +61,7 @@ fn read(file: &dyn BlockFile, seed: u64, span_ms: u64) -> io::Result<u64> {
 
 /// Returns the aligned part of `buffer`, which is one block shorter.
 fn aligned(buffer: &mut [u8]) -> &mut [u8] {
-    let (start, len) =
-        (buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES, buffer.len() - BLOCK_BYTES);
+    let start = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+    let len = buffer.len() - BLOCK_BYTES;
     &mut buffer[start..start + len]
 }

@@ -76,7 +76,8 @@ pub(super) fn measure(
     let count = usize::try_from(with.plan.keys / DIVISOR)?;
     let vectors = Vectors::generate(count, with.plan.seed);
     let [redoubt, redis] = programs.map(|program| measure_one(with, program, &vectors));
-    let (redoubt, redis) = (redoubt?, redis?);
+    let redoubt = redoubt?;
+    let redis = redis?;
     let loss = redis.default_recall - redoubt.default_recall;
     check_target(verdicts, "types: recall below that of Redis by", loss, RECALL_TOLERANCE);
     for (name, [one, two]) in [("VADD", &redoubt.add), ("VSIM", &redoubt.search)] {
@@ -151,14 +152,16 @@ fn run(server: &mut Server, commands: &[Command]) -> Outcome<Cost> {
         }
         Ok(())
     };
-    let (cpu_before, started) = (server.process_cpu_us()?, clock::monotonic_us());
+    let cpu_before = server.process_cpu_us()?;
+    let started = clock::monotonic_us();
     thread::scope(|scope| {
         let shares = commands.chunks(commands.len().div_ceil(CONNECTIONS));
         let threads: Vec<_> = shares.map(|share| scope.spawn(move || send(share))).collect();
         let mut results = threads.into_iter().map(thread::ScopedJoinHandle::join);
         results.try_for_each(|result| result.map_err(|_| Failure::new("a thread panicked"))?)
     })?;
-    let (count, elapsed_us) = (float(commands.len() as u64), clock::monotonic_us() - started);
+    let count = float(commands.len() as u64);
+    let elapsed_us = clock::monotonic_us() - started;
     Ok(Cost {
         cpu_us: float(server.process_cpu_us()? - cpu_before) / count,
         per_second: count * 1e6 / float(elapsed_us),

@@ -119,10 +119,12 @@ impl Conflicts {
     fn start(program: &Program, directory: &Path) -> Outcome<(Conflicts, [Site; 2])> {
         let start =
             |name| Site::start(program, directory, name, 1, &[&format!("region-name {name}")]);
-        let (sites, mut clients, mut proxies) =
-            ([start("east")?, start("west")?], Vec::new(), Vec::new());
+        let sites = [start("east")?, start("west")?];
+        let mut clients = Vec::new();
+        let mut proxies = Vec::new();
         for (own, other) in sites.iter().zip(sites.iter().rev()) {
-            let (proxy, mut client) = (Proxy::with_latency(other.port, 200)?, own.nodes[0].wire()?);
+            let proxy = Proxy::with_latency(other.port, 200)?;
+            let mut client = own.nodes[0].wire()?;
             let peer = format!("{}=127.0.0.1:{}", other.name, proxy.port);
             client.ok(&["CONFIG", "SET", "region-peers", &peer])?;
             clients.push(client);
@@ -209,7 +211,8 @@ impl Site {
         settings: &[&str],
     ) -> Outcome<Site> {
         let port = ports::free(3 * count)?;
-        let (metrics_port, sentinel_port) = (port + count, port + 2 * count);
+        let metrics_port = port + count;
+        let sentinel_port = port + 2 * count;
         let has_sentinels = settings == ["sentinel"];
         let node = |at: u16| {
             let mut lines = vec![format!("metrics-port {}", metrics_port + at)];
@@ -263,7 +266,8 @@ impl Backup {
         name: &str,
         server: Option<u16>,
     ) -> Outcome<Backup> {
-        let (port, place) = (ports::free(2)?, directory.join(format!("backup-{name}")));
+        let port = ports::free(2)?;
+        let place = directory.join(format!("backup-{name}"));
         let backup = |arguments: &[&str]| {
             let mut command = program.command();
             command.args(["backup", arguments[0]]).arg(&place).args(&arguments[1..]);

@@ -31,8 +31,8 @@ pub fn execute(program: &Program, gigabytes: u64) -> Outcome {
 fn measure(program: &Program, gigabytes: u64, directory: &Path) -> Outcome {
     let settings = ["rdbcompression no", "enable-debug-command yes"].map(str::to_owned);
     let mut server = Node::server(program, &directory.join("server"), ports::free(1)?, &settings)?;
-    let (keys, size) =
-        ((gigabytes * 1_000_000_000 / VALUE_BYTES).to_string(), VALUE_BYTES.to_string());
+    let keys = (gigabytes * 1_000_000_000 / VALUE_BYTES).to_string();
+    let size = VALUE_BYTES.to_string();
     let mut wire = Wire::open(server.port, gigabytes * GIGABYTE_MS, None)?;
     wire.ok(&["DEBUG", "POPULATE", &keys, "key", &size])?;
     let server_id = server.process().map_or(0, |process| process.id());

@@ -27,7 +27,8 @@ pub(super) fn execute(
     let writers = Writer::of_cluster(directory, &cluster.nodes, &clients, labels)?;
     let mut slow = Vec::new();
     for kill in 1..=kills {
-        let (primary, killed) = (if kill % 2 == 1 { 0 } else { SHARDS }, clock::monotonic());
+        let primary = if kill % 2 == 1 { 0 } else { SHARDS };
+        let killed = clock::monotonic();
         let gap_ms = fail_over(&mut cluster.nodes, primary).during(|| format!("kill {kill}"))?;
         slow.extend((gap_ms > FAILOVER_MAX_MS).then(|| format!("kill {kill} took {gap_ms} ms")));
         await_writes(&cluster.nodes[SHARDS - primary], &TAGS[..writers.len()])?;

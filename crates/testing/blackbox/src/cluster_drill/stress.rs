@@ -95,8 +95,11 @@ fn write_to_all(clusters: &[Deployment], seconds: u64) -> Vec<Replies> {
 
 /// Writes to a shard, and switches to its other node after a redirection or a failed connection.
 fn write(nodes: &[Node], shard: usize, seconds: u64) -> Replies {
-    let (start, value) = (clock::monotonic(), "x".repeat(100));
-    let (mut replies, mut node, mut wire) = (Replies::default(), shard, nodes[shard].wire());
+    let start = clock::monotonic();
+    let value = "x".repeat(100);
+    let mut replies = Replies::default();
+    let mut node = shard;
+    let mut wire = nodes[shard].wire();
     while clock::monotonic().since(start).0 < seconds * 1000 {
         let key = format!("{{{}}}{}", SLOTS[shard].2, replies.acknowledged % KEYS);
         match wire.as_mut().ok().and_then(|wire| wire.call(&["SET", &key, &value]).ok()) {

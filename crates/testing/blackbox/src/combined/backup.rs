@@ -20,7 +20,8 @@ pub(super) struct Backup {
 impl Backup {
     /// Starts the backup with the current release of the system, and waits until the store has a complete one.
     pub(super) fn start(system: &System) -> Outcome<Backup> {
-        let (source, port) = (system.address(0), ports::free(1)?);
+        let source = system.address(0);
+        let port = ports::free(1)?;
         let command = system
             .tool(&arguments(system, &["run", "store", &source, "--listen", &port.to_string()]));
         let process =
@@ -43,7 +44,8 @@ impl Backup {
         };
         let target =
             Deployment::start(&system.program, &system.directory.join("restored"), &options)?;
-        let (topology, port) = (&target.topology, target.port);
+        let topology = &target.topology;
+        let port = target.port;
         let expected = retry("a backup of a state that no longer changes", || {
             let before = checks::digests(&system.regions[0])?;
             system.run_tool(&arguments(system, &["sync", "store", &self.source]))?;

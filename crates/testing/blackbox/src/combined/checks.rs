@@ -145,7 +145,8 @@ pub(super) fn acknowledged_writes(
 ) -> Outcome {
     let mut router = Router::new(topology, primaries)?;
     for index in 0..ITEMS {
-        let (mut least, mut most) = (0, 0);
+        let mut least = 0;
+        let mut most = 0;
         for (writer, item) in workload.items(index).enumerate() {
             let key = |kind| key(kind, index, writer);
             let versions = [

@@ -92,7 +92,8 @@ pub(super) fn maintain(system: &mut System, round: usize) -> Outcome {
                 region.topology.query(primary(region, shard)?, &["CLUSTER", "MYID"])?.text(),
             )
         };
-        let (source, target) = (id(round % 2)?, id(1 - round % 2)?);
+        let source = id(round % 2)?;
+        let target = id(1 - round % 2)?;
         let address = format!("127.0.0.1:{}", region.port);
         let reshard = [
             "cli",

@@ -150,7 +150,8 @@ impl Workload {
 
     /// Runs `operation`, with acknowledged writes of every client before and after it.
     pub(super) fn during(&mut self, operation: impl FnOnce() -> Outcome) -> Outcome {
-        let (is_done, counts) = (AtomicBool::new(false), [0; WRITERS].map(AtomicU64::new));
+        let is_done = AtomicBool::new(false);
+        let counts = [0; WRITERS].map(AtomicU64::new);
         let progress = || {
             let goals = counts.each_ref().map(|count| count.load(SeqCst) + STEP_WRITES);
             wait::until("acknowledged writes", PROGRESS_MS, || {
@@ -181,8 +182,8 @@ impl fmt::Display for Workload {
         let sum = |count: fn(&Item) -> u64| {
             self.writers.iter().flat_map(|writer| &writer.items).map(count).sum::<u64>()
         };
-        let (acknowledged, unknown) =
-            (sum(|item| item.acknowledged_writes), sum(|item| item.unknown_writes));
+        let acknowledged = sum(|item| item.acknowledged_writes);
+        let unknown = sum(|item| item.unknown_writes);
         write!(
             formatter,
             "{acknowledged} acknowledged writes so far, and {unknown} with an unknown outcome"
@@ -294,7 +295,8 @@ impl Writer {
     /// Returns the transaction or the script that writes the latest version of an item.
     fn update(&self, index: usize) -> Vec<Vec<String>> {
         let version = self.items[index].sent;
-        let (number, text) = (version.to_string(), padded(version, 400));
+        let number = version.to_string();
+        let text = padded(version, 400);
         let [string, document, json, list, scores, stream] =
             ["string", "document", "json", "list", "scores", "stream"]
                 .map(|kind| key(kind, index, self.id));

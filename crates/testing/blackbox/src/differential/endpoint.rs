@@ -31,7 +31,9 @@ pub(super) fn compare(
     (commands, changes_min): (usize, usize),
     seed: u64,
 ) -> Outcome {
-    let (first, buses, endpoints) = (ports::free(NODES)?, ports::free(NODES)?, ports::free(NODES)?);
+    let first = ports::free(NODES)?;
+    let buses = ports::free(NODES)?;
+    let endpoints = ports::free(NODES)?;
     let start = |index: u16| {
         let settings = [
             "cluster-enabled yes".to_owned(),
@@ -53,7 +55,10 @@ pub(super) fn compare(
     .form()?;
     let redis = super::start(context, &context.redis, "endpoint-redis")?;
     let is_done = AtomicBool::new(false);
-    let (mut sent, mut refused, mut round, mut rounds) = (0, 0, 0, u64::MAX);
+    let mut sent = 0;
+    let mut refused = 0;
+    let mut round = 0;
+    let mut rounds = u64::MAX;
     let changes = std::thread::scope(|scope| {
         let changer = scope.spawn(|| change_topology(&nodes, (seed, changes_min), &is_done));
         let mut result = Ok(());
@@ -87,7 +92,9 @@ fn change_topology(
     (seed, changes_min): (u64, usize),
     is_done: &AtomicBool,
 ) -> Outcome<usize> {
-    let (mut random, mut changes, mut replaced) = (Random::from_seed(seed), 0, BTreeMap::new());
+    let mut random = Random::from_seed(seed);
+    let mut changes = 0;
+    let mut replaced = BTreeMap::new();
     while changes < changes_min || !is_done.load(Ordering::Relaxed) {
         let topology = Topology::cluster(nodes.iter().map(|node| node.port));
         topology.agree()?;
@@ -137,14 +144,16 @@ fn migrate(source: &Node, target: &Node) -> Outcome {
 
 /// Runs one round on empty servers. Returns the numbers of commands that were sent and refused.
 fn run_round((port, redis): (u16, &Node), seed: u64, round: u64) -> Outcome<(usize, usize)> {
-    let (mut endpoint, mut redis) = (Wire::open(port, LIMIT_MS, None)?, redis.wire()?);
+    let mut endpoint = Wire::open(port, LIMIT_MS, None)?;
+    let mut redis = redis.wire()?;
     for arguments in [&["HELLO", if round % 4 < 2 { "2" } else { "3" }][..], &["FLUSHALL"]] {
         endpoint.ok(arguments)?;
         redis.ok(arguments)?;
     }
     let mut shapes = chosen("")?;
     shapes.extend(["DBSIZE", "= KEYS (*|*1|s*)"]);
-    let (mut sent, mut refused) = (0, 0);
+    let mut sent = 0;
+    let mut refused = 0;
     for batch in groups(seed, round, shapes).chunks(BATCH) {
         let mut replies =
             endpoint.replies(batch.iter().flatten().map(|step| &step.arguments))?.into_iter();
@@ -158,7 +167,9 @@ fn run_round((port, redis): (u16, &Node), seed: u64, round: u64) -> Outcome<(usi
         let expected = redis.replies(accepted.iter().map(|(step, _)| &step.arguments))?;
         for ((step, found), expected) in accepted.iter().zip(&expected) {
             ensure(replies::are_alike(found, expected, step.mark), || {
-                let (line, found, expected) = (step.shown(), shown(found), shown(expected));
+                let line = step.shown();
+                let found = shown(found);
+                let expected = shown(expected);
                 format!(
                     "round {round} of seed {seed}: {line}\n    endpoint  {found}\n    Redis     {expected}"
                 )

@@ -289,7 +289,8 @@ impl CommandGenerator {
                 let element = arguments.last().cloned().unwrap_or_default();
                 let at =
                     element.iter().fold(7_u32, |sum, &byte| sum.wrapping_mul(31) + u32::from(byte));
-                let (east, north) = (at % 36_000, at / 36_000 % 16_000);
+                let east = at % 36_000;
+                let north = at / 36_000 % 16_000;
                 let degrees = |hundredths: u32, middle: u32| {
                     let sign = if hundredths < middle { "-" } else { "" };
                     let off = hundredths.abs_diff(middle);
@@ -397,7 +398,8 @@ impl CommandGenerator {
 
 /// Returns the number of alternatives in the group at the start of `text`.
 fn choices(text: &str) -> usize {
-    let (mut depth, mut count) = (0, 1);
+    let mut depth = 0;
+    let mut count = 1;
     for character in text.chars() {
         match character {
             '(' | '[' => depth += 1,

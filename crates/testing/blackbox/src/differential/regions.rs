@@ -13,7 +13,8 @@ const LIMIT_MS: u64 = 30_000;
 
 /// Runs `rounds` rounds of each kind.
 pub(crate) fn regions(program: &Program, rounds: u64) -> Outcome {
-    let (directory, first) = (workspace::scratch("active-differential")?, ports::free(4)?);
+    let directory = workspace::scratch("active-differential")?;
+    let first = ports::free(4)?;
     let start = |offset: u16, more: &[String]| {
         let settings = [&["enable-debug-command yes".to_owned()], more].concat();
         Node::server(program, &directory.join(offset.to_string()), first + offset, &settings)

@@ -14,9 +14,11 @@ pub fn shrink<T: Clone>(
     mut steps: Vec<T>,
     mut fails: impl FnMut(&[T]) -> Outcome<bool>,
 ) -> Outcome<Vec<T>> {
-    let (mut run, mut trials) = (steps.len() / 2, 0);
+    let mut run = steps.len() / 2;
+    let mut trials = 0;
     while run > 0 {
-        let (mut at, before) = (0, steps.len());
+        let mut at = 0;
+        let before = steps.len();
         while at < steps.len() && trials < TRIALS_MAX {
             let end = (at + run).min(steps.len());
             let shorter: Vec<T> = steps[..at].iter().chain(&steps[end..]).cloned().collect();

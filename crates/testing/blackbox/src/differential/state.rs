@@ -172,7 +172,8 @@ fn ask(server: &mut Wire, command: &[&str], name: &[u8]) -> Outcome<Value> {
 /// listpack loses the sign of a zero.
 fn exchange_payloads(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outcome<Option<String>> {
     let dump = [b"DUMP".to_vec(), name.to_vec()];
-    let (of_redoubt, of_redis) = (redoubt.bytes(&dump)?, redis.bytes(&dump)?);
+    let of_redoubt = redoubt.bytes(&dump)?;
+    let of_redis = redis.bytes(&dump)?;
     for (direction, server, own, other) in [
         ("from Redoubt to Redis", redis, &of_redis, &of_redoubt),
         ("from Redis to Redoubt", redoubt, &of_redoubt, &of_redis),
@@ -181,7 +182,9 @@ fn exchange_payloads(redoubt: &mut Wire, redis: &mut Wire, name: &[u8]) -> Outco
         let found = restored_digest(server, other)?;
         // Redis refuses its own payload of a stream whose block a trim has emptied.
         if found.is_error() || found != expected && !expected.is_error() {
-            let (name, found, expected) = (name.escape_ascii(), shown(&found), shown(&expected));
+            let name = name.escape_ascii();
+            let found = shown(&found);
+            let expected = shown(&expected);
             return Ok(Some(format!("RESTORE of {name} {direction}: {found}, not {expected}")));
         }
     }

@@ -23,7 +23,8 @@ pub struct Prober {
 impl Prober {
     /// Starts probing the servers at `ports`.
     pub fn start(ports: Vec<u16>, password: Option<String>) -> Prober {
-        let (accepted, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+        let accepted = Arc::new(AtomicU64::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
         let prober = Prober { accepted: Arc::clone(&accepted), stop: Arc::clone(&stop) };
         thread::spawn(move || {
             let mut wires: Vec<(u16, Option<Wire>)> =

@@ -37,7 +37,8 @@ pub fn execute(program: &Program, count: u32, verdicts: &mut Verdicts) -> Outcom
     let start = clock::monotonic();
     let results: Vec<Outcome> = thread::scope(|scope| {
         let one = |at: u32| {
-            let (clients, directory) = (&clients, directory.join(format!("group-{at}")));
+            let clients = &clients;
+            let directory = directory.join(format!("group-{at}"));
             let share = count / groups + u32::from(at < count % groups);
             scope.spawn(move || run_switchovers(program, clients, share, &directory))
         };

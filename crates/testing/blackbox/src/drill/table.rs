@@ -27,7 +27,8 @@ impl<'a> Table<'a> {
             print!(" {}, ms |", client.library());
         }
         println!(" full syncs |\n|{}", "---|".repeat(3 + clients.len()));
-        let (label, clients) = (label.to_owned(), clients.len());
+        let label = label.to_owned();
+        let clients = clients.len();
         Table { label, plan, clients, runs: Vec::new(), acknowledged: 0, lost: 0 }
     }
 

@@ -94,7 +94,8 @@ fn moves(context: &CaseContext, (from, extra): (&Program, &[String]), to: &Progr
         }
         let target = Node::server(to, &directory("to"), ports::free(1)?, &settings)?;
         for prefix in PREFIXES {
-            let (expected, found) = (run(&source, &reads, prefix)?, run(&target, &reads, prefix)?);
+            let expected = run(&source, &reads, prefix)?;
+            let found = run(&target, &reads, prefix)?;
             ensure(expected == found, || {
                 format!("preamble {preamble}: {expected:?} became {found:?}")
             })?;
@@ -107,7 +108,8 @@ fn moves(context: &CaseContext, (from, extra): (&Program, &[String]), to: &Progr
 
 /// Writes data, rewrites the file, and writes more. `compare` reads only strings, so other types go to database 2.
 fn fill(server: &Node, writes: &[&str]) -> Outcome {
-    let (mut wire, mut random) = (server.wire()?, Random::from_seed(8));
+    let mut wire = server.wire()?;
+    let mut random = Random::from_seed(8);
     let rewritten = || {
         wait::until("the end of the rewrite", REWRITE_MS, || {
             let fields = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"];

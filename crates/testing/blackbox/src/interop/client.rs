@@ -126,7 +126,8 @@ pub fn lines(context: &CaseContext) -> Outcome {
         let mut compare = |line: &str,
                            capture: &dyn Fn(&Program) -> Outcome<[String; 3]>|
          -> Outcome {
-            let (redis, redoubt) = (capture(&context.redis)?, capture(&context.redoubt)?);
+            let redis = capture(&context.redis)?;
+            let redoubt = capture(&context.redoubt)?;
             if redis != redoubt {
                 let server = queried.label();
                 findings
@@ -182,7 +183,8 @@ fn filled(program: &Program, context: &CaseContext) -> Outcome<Node> {
     let server = Node::server(program, &directory, ports::free(1)?, &settings)?;
     let mut wire = server.wire()?;
     for number in 0..60 {
-        let (text, many) = (number.to_string(), "v".repeat(number));
+        let text = number.to_string();
+        let many = "v".repeat(number);
         wire.ok(&["SET", &format!("k:{text}"), &many])?;
         wire.ok(&["HSET", "h", &format!("f{text}"), &text])?;
         wire.ok(&["ZADD", "z", &text, &format!("m{text}")])?;

@@ -155,7 +155,8 @@ impl Fixture<'_> {
     }
 
     fn execute(&self, line: &str, answers: &str) -> Outcome<StepResult> {
-        let (line, answers) = (self.fill_in(line), self.fill_in(answers));
+        let line = self.fill_in(line);
+        let answers = self.fill_in(answers);
         // After some steps the nodes never agree.
         let _ = wait::until("nodes that agree", GOSSIP_MS, || self.agree().then_some(()));
         let mut arguments = vec!["--cluster"];

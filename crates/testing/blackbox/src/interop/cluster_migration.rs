@@ -85,7 +85,9 @@ fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]
     check(context, &old[0])?;
     // Step 2: add the new nodes as replicas.
     for (primary, replica) in primaries.iter().zip(new) {
-        let (joining, member, primary) = (address(replica), address(primary), id(primary)?);
+        let joining = address(replica);
+        let member = address(primary);
+        let primary = id(primary)?;
         let role = ["--cluster-slave", "--cluster-master-id", &primary];
         manage(context, &[&["add-node", &joining, &member], &role[..]].concat())?;
     }
@@ -93,7 +95,8 @@ fn migrate(context: &CaseContext, old: &[Node], new: &[Node], writers: &[Writer]
     await_bus_links(&old.iter().chain(new).collect::<Vec<_>>())?;
     for (primary, replica) in primaries.iter().zip(new) {
         replica.linked()?;
-        let (primary_id, replica_id) = (id(primary)?, id(replica)?);
+        let primary_id = id(primary)?;
+        let replica_id = id(replica)?;
         let lists = |node: &Node| {
             let reply =
                 node.wire().and_then(|mut wire| wire.ok(&["CLUSTER", "REPLICAS", &primary_id]));
@@ -211,7 +214,8 @@ impl Writer {
 
     /// Writes until it is stopped. Follows MOVED, and tries the next seed node after any other error.
     fn run(&self, shard: usize, seeds: &[u16]) {
-        let (key, mut seeds) = (key(shard), seeds.iter().copied().cycle());
+        let key = key(shard);
+        let mut seeds = seeds.iter().copied().cycle();
         let mut wire: Option<Wire> = None;
         while !self.stops.load(Ordering::Relaxed) {
             wait::pause(WRITE_INTERVAL);

@@ -31,7 +31,8 @@ pub fn mixed_over_tls(context: &CaseContext) -> Outcome {
 }
 
 fn replaces_each_other(context: &CaseContext, is_encrypted: bool) -> Outcome {
-    let (redoubt, redis) = (&context.redoubt, &context.redis);
+    let redoubt = &context.redoubt;
+    let redis = &context.redis;
     let programs = [redoubt, redis, redoubt, redis, redoubt, redis];
     let mut nodes = shards::start(&context.directory, programs, is_encrypted)?;
     for shard in 0..2 {
@@ -56,7 +57,8 @@ fn replaces_each_other(context: &CaseContext, is_encrypted: bool) -> Outcome {
             ensure(value == number.to_string(), || format!("{} is lost", key(number)))?;
         }
         nodes[shard].start()?;
-        let (old, successor) = (&nodes[shard], &nodes[SHARDS + shard]);
+        let old = &nodes[shard];
+        let successor = &nodes[SHARDS + shard];
         wait::until("the old primary to rejoin as a replica", LIMIT_MS, || {
             let digest = |node: &Node| node.query(&["DEBUG", "DIGEST"]).ok();
             let follows = old.info("replication", "master_link_status") == "up";
@@ -106,7 +108,8 @@ pub fn clients_of_moving_slots(context: &CaseContext) -> Outcome {
     let port = ports::free(2)?;
     let directory = context.directory.join("joins");
     nodes.push(Node::server(&context.redoubt, &directory, port, &cluster_settings(port + 1))?);
-    let (first, joining) = (address(&nodes[0]), address(&nodes[2 * SHARDS]));
+    let first = address(&nodes[0]);
+    let joining = address(&nodes[2 * SHARDS]);
     reshard(context, &nodes, [0, 1], &slots)?;
     manage(context, &["add-node", &joining, &first])?;
     shards::agree(&nodes)?;
@@ -116,7 +119,8 @@ pub fn clients_of_moving_slots(context: &CaseContext) -> Outcome {
     write_on(&nodes[2], &slots)?;
     for (library, writer) in writers {
         let report = writer.finish(LIMIT_MS).during(|| library.to_owned())?;
-        let (count, gap) = (report.acknowledged, report.longest_gap_ms);
+        let count = report.acknowledged;
+        let gap = report.longest_gap_ms;
         println!("  {library}: {count} writes, {gap} ms at most between two");
         // The report has one entry with a count for each kind of error.
         let is_excused = report.errors.contains(LEFT) && !report.errors.contains(',');
@@ -136,7 +140,8 @@ fn manage(context: &CaseContext, arguments: &[&str]) -> Outcome {
 /// Migrates the first slots from one node to another, and waits until clients write to the target.
 fn reshard(context: &CaseContext, nodes: &[Node], ends: [usize; 2], slots: &[String]) -> Outcome {
     let [from, to] = ends.map(|at| nodes[at].query(&["CLUSTER", "MYID"]));
-    let (at, count) = (address(&nodes[0]), MOVED.to_string());
+    let at = address(&nodes[0]);
+    let count = MOVED.to_string();
     let arguments = ["reshard", &at, "--cluster-from", &from?, "--cluster-to", &to?];
     manage(context, &[&arguments[..], &["--cluster-slots", &count, "--cluster-yes"]].concat())?;
     write_on(&nodes[ends[1]], slots)

@@ -41,7 +41,8 @@ pub fn same(left: &mut Wire, right: &mut Wire) -> Outcome {
     let (left, right) = (content(left)?, content(right)?);
     let keys = left.keys().chain(right.keys());
     for key in keys {
-        let (a, b) = (left.get(key), right.get(key));
+        let a = left.get(key);
+        let b = right.get(key);
         ensure(a == b, || {
             let name = String::from_utf8_lossy(&key.1);
             let show = |found: Option<&(Vec<u8>, i64)>| {
@@ -74,7 +75,8 @@ fn content(wire: &mut Wire) -> Outcome<Content> {
 }
 
 fn scan(wire: &mut Wire, pattern: &str) -> Outcome<Vec<String>> {
-    let (mut keys, mut cursor) = (Vec::new(), "0".to_owned());
+    let mut keys = Vec::new();
+    let mut cursor = "0".to_owned();
     for _ in 0..ROUNDS_MAX {
         let reply = wire.ok(&["SCAN", &cursor, "MATCH", pattern, "COUNT", "500"])?;
         cursor = reply.items().first().map(Value::text).unwrap_or_default();

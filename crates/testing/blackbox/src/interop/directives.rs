@@ -19,10 +19,13 @@ pub fn all_known(context: &CaseContext) -> Outcome {
     let peer = Node::server(&context.redis, &context.directory.join("peer"), ports::free(1)?, &[])?;
     let redoubt =
         Node::server(&context.redoubt, &context.directory.join("redoubt"), ports::free(1)?, &[])?;
-    let (mut to_peer, mut to_redoubt) = (peer.wire()?, redoubt.wire()?);
-    let (mut file, mut enumerations) = (String::new(), 0);
+    let mut to_peer = peer.wire()?;
+    let mut to_redoubt = redoubt.wire()?;
+    let mut file = String::new();
+    let mut enumerations = 0;
     for pair in to_peer.ok(&["CONFIG", "GET", "*"])?.items().chunks_exact(2) {
-        let (name, value) = (pair[0].text(), pair[1].text());
+        let name = pair[0].text();
+        let value = pair[1].text();
         // Writing to a string cannot fail.
         let _ = writeln!(file, "{name} {value:?}");
         // An invalid second pair makes sure that no setting changes.

@@ -245,7 +245,8 @@ fn full_resyncs(doctor: &Doctor<'_>, program: &Program) -> Outcome {
         node.process().into_iter().for_each(|process| process.signal(Signal::STOP));
     }
     // Redis trims its backlog in steps, and never beyond the offset of a connected replica.
-    let (offset, value) = (number("replication", "master_repl_offset"), "v".repeat(1 << 20));
+    let offset = number("replication", "master_repl_offset");
+    let value = "v".repeat(1 << 20);
     wait::until("a backlog without the replicas' offset", TROUBLE_MS, || {
         wire.ok(&["CLIENT", "KILL", "TYPE", "replica"]).ok()?;
         wire.ok(&["SET", "large", &value]).ok()?;
@@ -280,7 +281,8 @@ fn endless_full_sync(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     ];
     let primary = servers(doctor, program, "busy", 0, &settings.map(str::to_owned))?.remove(0);
     let replica = servers(doctor, program, "fresh", 0, &[])?.remove(0);
-    let (mut wire, value) = (primary.wire()?, "v".repeat(100_000));
+    let mut wire = primary.wire()?;
+    let value = "v".repeat(100_000);
     for number in 0..1000 {
         wire.ok(&["SET", &format!("key:{number}"), "v"])?;
     }
@@ -300,7 +302,8 @@ fn endless_full_sync(doctor: &Doctor<'_>, program: &Program) -> Outcome {
 /// Writes are rejected because `maxmemory` is reached.
 fn full_memory(doctor: &Doctor<'_>, program: &Program) -> Outcome {
     let nodes = servers(doctor, program, "memory", 0, &["maxmemory 40mb".to_owned()])?;
-    let (mut wire, value) = (nodes[0].wire()?, "v".repeat(100_000));
+    let mut wire = nodes[0].wire()?;
+    let value = "v".repeat(100_000);
     let refused = (0..1000).find_map(|number| {
         let answer = wire.call(&["SET", &format!("key:{number}"), &value]).ok()?;
         answer.as_error().map(std::borrow::Cow::into_owned)

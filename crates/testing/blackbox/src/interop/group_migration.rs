@@ -127,7 +127,8 @@ impl Group {
         let first_port = ports::free(SERVERS)?;
         let primary = source.map_or(first_port, |source| source.port);
         let users = source.map(users_of).transpose()?.unwrap_or_default();
-        let (mut servers, mut sentinels) = (Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut sentinels = Vec::new();
         for port in first_port..first_port + SERVERS {
             let mut settings = users.clone();
             settings.extend((port != primary).then(|| format!("replicaof 127.0.0.1 {primary}")));
@@ -258,7 +259,8 @@ struct Client {
 impl Client {
     /// Appends increasing numbers to a list until it is stopped. Returns the acknowledged numbers.
     fn write(&self) -> Vec<String> {
-        let (mut acknowledged, mut connection) = (Vec::new(), None);
+        let mut acknowledged = Vec::new();
+        let mut connection = None;
         for number in (0_u64..).take_while(|_| !self.stop.load(SeqCst)) {
             wait::pause(WRITE_EVERY);
             let Some(mut wire) = connection.take().or_else(|| self.connect()) else { continue };

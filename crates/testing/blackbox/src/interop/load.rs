@@ -25,8 +25,10 @@ pub struct Load {
 impl Load {
     /// Starts writing over `wire`.
     pub fn start(mut wire: Wire, seed: u64) -> Load {
-        let (stop, batches) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (stopped, count) = (Arc::clone(&stop), Arc::clone(&batches));
+        let stop = Arc::new(AtomicBool::new(false));
+        let batches = Arc::new(AtomicU64::new(0));
+        let stopped = Arc::clone(&stop);
+        let count = Arc::clone(&batches);
         let thread = thread::spawn(move || {
             let mut random = Random::from_seed(seed);
             while !stopped.load(SeqCst) {

@@ -52,7 +52,8 @@ fn moves(context: &CaseContext, from: &Program, to: &Program) -> Outcome {
     let replica = server(context, &context.redis, "replica", &[])?;
     replica.follow(from.port)?;
     let to = server(context, to, "to", &[debug, "requirepass secret"])?;
-    let (mut here, mut there) = (from.wire()?, to.wire()?);
+    let mut here = from.wire()?;
+    let mut there = to.wire()?;
     for arguments in KEYS {
         here.ok(arguments)?;
     }

@@ -74,7 +74,8 @@ fn eventually_within(ms: u64, probe: impl Fn() -> bool) -> bool {
 /// Runs a manual failover once the node's link is up and all nodes list it as a replica. Otherwise Redis drops the
 /// request or the votes, and does not request votes again for a while.
 fn take_over(nodes: &[Node], at: usize) -> Outcome {
-    let (node, id) = (&nodes[at], nodes[at].query(&["CLUSTER", "MYID"])?);
+    let node = &nodes[at];
+    let id = nodes[at].query(&["CLUSTER", "MYID"])?;
     node.linked()?;
     let is_known = || nodes.iter().all(|other| line_of(other, &id).contains("slave"));
     ensure(eventually(is_known), || "not all nodes list the node as a replica".to_owned())?;
@@ -180,7 +181,8 @@ fn counts_old_votes(nodes: &mut [Node]) -> Outcome<bool> {
     for node in nodes.iter() {
         node.query(&["CONFIG", "SET", "cluster-node-timeout", "5000"])?;
     }
-    let (first, second) = (1, SHARDS + 1);
+    let first = 1;
+    let second = SHARDS + 1;
     for (next, last) in [(second, first), (first, second)] {
         take_over(nodes, next)?;
         nodes[last].linked()?;
@@ -198,8 +200,8 @@ fn counts_old_votes(nodes: &mut [Node]) -> Outcome<bool> {
 }
 
 fn takes_target_down(nodes: &mut [Node]) -> Outcome<bool> {
-    let (source, target) =
-        (nodes[0].query(&["CLUSTER", "MYID"])?, nodes[1].query(&["CLUSTER", "MYID"])?);
+    let source = nodes[0].query(&["CLUSTER", "MYID"])?;
+    let target = nodes[1].query(&["CLUSTER", "MYID"])?;
     nodes[1].query(&["CLUSTER", "SETSLOT", "7", "IMPORTING", &source])?;
     nodes[0].query(&["CLUSTER", "SETSLOT", "7", "MIGRATING", &target])?;
     take_over(nodes, SHARDS)?;
@@ -220,7 +222,8 @@ fn takes_target_down(nodes: &mut [Node]) -> Outcome<bool> {
 }
 
 fn forgets_order(nodes: &mut [Node]) -> Outcome<bool> {
-    let (replica, primary) = (SHARDS + 2, 1);
+    let replica = SHARDS + 2;
+    let primary = 1;
     let id = nodes[primary].query(&["CLUSTER", "MYID"])?;
     nodes[replica].query(&["CLUSTER", "REPLICATE", &id])?;
     // The primary has not learned about this replica yet.

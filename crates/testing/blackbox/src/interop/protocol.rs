@@ -156,7 +156,8 @@ pub fn publish(context: &CaseContext) -> Outcome {
         }
         Ok(seen)
     };
-    let (here, there) = (execute(&nodes[0])?, execute(&nodes[1])?);
+    let here = execute(&nodes[0])?;
+    let there = execute(&nodes[1])?;
     for (number, (redoubt, redis)) in here.iter().zip(&there).enumerate() {
         ensure(redoubt == redis, || {
             format!("message {number}: {} against {}", shown(redoubt), shown(redis))

@@ -49,7 +49,8 @@ impl Pair {
             Node::server(program, &context.directory.join(name), ports::free(1)?, &settings)
         };
         let nodes = vec![server(&context.redoubt, "redoubt")?, server(&context.redis, "redis")?];
-        let (redoubt, redis) = (nodes[0].wire()?, nodes[1].wire()?);
+        let redoubt = nodes[0].wire()?;
+        let redis = nodes[1].wire()?;
         Ok(Pair { redoubt, redis, differences: Vec::new(), before: VecDeque::new(), _nodes: nodes })
     }
 
@@ -63,7 +64,8 @@ impl Pair {
             nodes.push(Node::sentinel(program, &directory, ports::free(1)?, &settings)?);
             nodes.push(server);
         }
-        let (redoubt, redis) = (nodes[0].wire()?, nodes[2].wire()?);
+        let redoubt = nodes[0].wire()?;
+        let redis = nodes[2].wire()?;
         Ok(Pair { redoubt, redis, differences: Vec::new(), before: VecDeque::new(), _nodes: nodes })
     }
 
@@ -86,7 +88,8 @@ impl Pair {
         if !equal {
             let text = arguments.join(" ");
             let text: String = text.chars().take(120).collect();
-            let (redoubt, redis) = (shown(&redoubt), shown(&redis));
+            let redoubt = shown(&redoubt);
+            let redis = shown(&redis);
             let before = self.before.iter().filter(|past| related(past, &arguments));
             let before: Vec<&str> = before.map(String::as_str).collect();
             self.differences.push(format!(
@@ -170,7 +173,9 @@ fn execute(pair: &mut Pair, path: &Path) -> Outcome {
 
 /// Splits a line at spaces. Double quotes can enclose spaces and the escapes `\n`, `\r`, `\"` and `\\`.
 fn split(line: &str) -> Outcome<Vec<String>> {
-    let (mut arguments, mut word, mut quoted) = (Vec::new(), None::<String>, false);
+    let mut arguments = Vec::new();
+    let mut word = None::<String>;
+    let mut quoted = false;
     let mut characters = line.chars();
     while let Some(character) = characters.next() {
         match character {

@@ -77,7 +77,8 @@ pub fn sentinel_configuration(context: &CaseContext) -> Outcome {
         "SENTINEL CONFIG SET sentinel-pass peers",
     ];
     in_both_directions(context, |programs, directory| {
-        let (path, port) = (directory.join("sentinel.conf"), ports::free(1)?);
+        let path = directory.join("sentinel.conf");
+        let port = ports::free(1)?;
         let user = "user viewer on >pw +ping +sentinel|masters";
         fs::write(
             &path,
@@ -100,7 +101,8 @@ fn in_both_directions(
     context: &CaseContext,
     run: impl Fn([&Program; 3], &Path) -> Outcome,
 ) -> Outcome {
-    let (redoubt, peer) = (&context.redoubt, &context.redis);
+    let redoubt = &context.redoubt;
+    let peer = &context.redis;
     for (name, programs) in
         [("peer-first", [peer, redoubt, peer]), ("redoubt-first", [redoubt, peer, redoubt])]
     {
@@ -118,7 +120,8 @@ fn servers(
     directory: &Path,
     acl_file: &str,
 ) -> Outcome {
-    let (path, port) = (directory.join("redis.conf"), ports::free(1)?);
+    let path = directory.join("redis.conf");
+    let port = ports::free(1)?;
     let head = format!("port {port}\nbind 127.0.0.1\ndir {}\n", directory.display());
     fs::write(&path, format!("{head}{acl_file}\n"))?;
     let mut users: Vec<String> = USERS.map(str::to_owned).into();
@@ -126,7 +129,8 @@ fn servers(
         users.extend(USERS_OF_VALKEY.map(str::to_owned));
     }
     users.push(user_with_every_name(context, directory)?);
-    let (mut expected, mut rules) = (None, None);
+    let mut expected = None;
+    let mut rules = None;
     for (turn, program) in programs.into_iter().enumerate() {
         let (_process, mut wire) = start(program.server(&path), directory, turn, port)?;
         if turn == 0 {

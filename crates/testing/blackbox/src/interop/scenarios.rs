@@ -73,7 +73,8 @@ pub fn split_brain(context: &CaseContext) -> Outcome {
     let start = |name: &str| {
         Node::server(&context.redoubt, &context.directory.join(name), ports::free(1)?, &settings)
     };
-    let (right, stale) = (start("right")?, start("stale")?);
+    let right = start("right")?;
+    let stale = start("stale")?;
     stale.follow(right.port)?;
     let secret = |line: &str| format!("-a {PASSWORD} {line}");
     for (name, value) in [("min-replicas-to-write", "1"), ("min-replicas-max-lag", "10")] {
@@ -155,7 +156,8 @@ pub fn resync_storm(context: &CaseContext) -> Outcome {
         format!("the backlog begins at {first}, the replica is at {left}")
     })?;
     heal()?;
-    let (more, refused) = (stats("sync_full")? - fulls, stats("sync_partial_err")?);
+    let more = stats("sync_full")? - fulls;
+    let refused = stats("sync_partial_err")?;
     ensure(more == 2 && refused >= 2, || {
         format!("{more} full syncs, {refused} rejected partial syncs")
     })?;

@@ -72,7 +72,8 @@ fn loads(context: &CaseContext, name: &str, text: &str) -> Outcome {
     fs::create_dir_all(&data)?;
     certify(&data)?;
     fs::write(data.join("users.acl"), "user reports on >word ~reports:* +@read\n")?;
-    let (port, other) = (ports::free(1)?, ports::free(1)?);
+    let port = ports::free(1)?;
+    let other = ports::free(1)?;
     let mut lines: Vec<String> = text.lines().map(|line| local(line, port, other, &data)).collect();
     let has = |lines: &[String], directive: &str| {
         lines.iter().any(|line| line.split_whitespace().next() == Some(directive))

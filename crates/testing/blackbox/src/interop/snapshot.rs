@@ -32,7 +32,8 @@ fn server(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node>
 }
 
 fn fill(node: &Node) -> Outcome {
-    let (mut wire, mut random) = (node.wire()?, Random::from_seed(4));
+    let mut wire = node.wire()?;
+    let mut random = Random::from_seed(4);
     for _ in 0..BATCHES {
         load::write(&mut wire, &mut random)?;
     }
@@ -80,7 +81,8 @@ pub fn large_to_redis(context: &CaseContext) -> Outcome {
     // The save stalls at the first key until the values have been removed.
     wire.ok(&["CONFIG", "SET", "rdb-key-save-delay", &HELD_US.to_string()])?;
     wire.ok(&["BGSAVE"])?;
-    let (mut random, mut rounds) = (Random::from_seed(6), 0);
+    let mut random = Random::from_seed(6);
+    let mut rounds = 0;
     while wire.info("persistence", "rdb_bgsave_in_progress")? == "1" {
         wire.pipeline(&spoil(&mut random))?;
         rounds += 1;
@@ -104,9 +106,9 @@ pub fn large_to_redis(context: &CaseContext) -> Outcome {
 
 /// Returns a batch of commands that grow one large value of each type.
 fn grow(number: u32) -> Vec<Vec<String>> {
-    let (mut commands, arguments) = (Vec::new(), |arguments: &[&str]| {
-        arguments.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>()
-    });
+    let mut commands = Vec::new();
+    let arguments =
+        |arguments: &[&str]| arguments.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let [mut zset, mut hash, mut list, mut set] =
         [["ZADD", "zset"], ["HSET", "hash"], ["RPUSH", "list"], ["SADD", "set"]]
             .map(|one| arguments(&one));

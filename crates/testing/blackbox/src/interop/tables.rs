@@ -31,7 +31,8 @@ pub fn info(context: &CaseContext) -> Outcome {
         let mut wire = node.wire()?;
         wire.ok(&["SET", "a", "1", "EX", "1000"])?;
         let text = wire.ok(&["INFO", "everything"])?.text();
-        let (mut fields, mut section) = (BTreeSet::new(), String::new());
+        let mut fields = BTreeSet::new();
+        let mut section = String::new();
         for line in text.lines() {
             if let Some(name) = line.strip_prefix("# ") {
                 name.trim_end().clone_into(&mut section);
@@ -78,11 +79,14 @@ pub fn commands(context: &CaseContext) -> Outcome {
     let names = |node: &Node| -> Outcome<BTreeSet<String>> {
         Ok(node.wire()?.ok(&["COMMAND", "LIST"])?.items().iter().map(Value::text).collect())
     };
-    let (here, there) = (names(&redoubt)?, names(&redis)?);
-    let (mut redoubt, mut redis) = (redoubt.wire()?, redis.wire()?);
+    let here = names(&redoubt)?;
+    let there = names(&redis)?;
+    let mut redoubt = redoubt.wire()?;
+    let mut redis = redis.wire()?;
     let mut differences = Vec::new();
     for name in here.intersection(&there).filter(|name| !name.contains('|')) {
-        let (a, b) = (row(&mut redoubt, name)?, row(&mut redis, name)?);
+        let a = row(&mut redoubt, name)?;
+        let b = row(&mut redis, name)?;
         if a != b {
             differences.push(format!("{name}: {a} against {b}"));
         }

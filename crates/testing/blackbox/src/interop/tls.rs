@@ -58,7 +58,8 @@ fn replicates(context: &CaseContext, primary: &Program, replica: &Program) -> Ou
 
 /// Starts a server with a plaintext port and a TLS port. Returns the server and the TLS port.
 fn server(context: &CaseContext, program: &Program, name: &str) -> Outcome<(Node, u16)> {
-    let (port, tls_port) = (ports::free(1)?, ports::free(1)?);
+    let port = ports::free(1)?;
+    let tls_port = ports::free(1)?;
     let mut settings = certificates::settings(&context.directory, tls_port);
     settings.push("tls-replication yes".to_owned());
     Ok((Node::server(program, &context.directory.join(name), port, &settings)?, tls_port))
@@ -70,7 +71,8 @@ pub fn clients(context: &CaseContext) -> Outcome {
     let clients = clients::present()?;
     let directory = context.directory.join("group");
     let certificates = directory.join("tls");
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     let options = ["--tls", "--password", PASSWORD];
     let _group = up::started(context, &directory, (port, sentinel_port), &options)?;
     let connector = certificates::connector(&certificates, "client")?;

@@ -48,7 +48,8 @@ fn refuses(context: &CaseContext, mut command: Command, ports: &[u16]) -> Outcom
 
 /// One of the server ports is in use.
 pub fn port_in_use(context: &CaseContext) -> Outcome {
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 1))?;
     let command = up(context, &context.directory.join("group"), port, sentinel_port);
     refuses(
@@ -60,7 +61,8 @@ pub fn port_in_use(context: &CaseContext) -> Outcome {
 
 /// One of the sentinel ports is in use.
 pub fn sentinel_port_in_use(context: &CaseContext) -> Outcome {
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, sentinel_port + 2))?;
     let command = up(context, &context.directory.join("group"), port, sentinel_port);
     refuses(context, command, &[port, port + 1, port + 2, sentinel_port, sentinel_port + 1])
@@ -68,7 +70,8 @@ pub fn sentinel_port_in_use(context: &CaseContext) -> Outcome {
 
 /// The directory cannot be created, even by root, because its parent is a file.
 pub fn directory_not_writable(context: &CaseContext) -> Outcome {
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     let file = context.directory.join("file");
     fs::write(&file, "not a folder")?;
     let command = up(context, &file.join("group"), port, sentinel_port);
@@ -79,7 +82,8 @@ pub fn directory_not_writable(context: &CaseContext) -> Outcome {
 pub fn twice(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
     let group = Deployment::up(&context.redoubt, &directory, &Options::default())?;
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     refuses(context, up(context, &directory, port, sentinel_port), &[port, port + 1, port + 2])?;
     group.ready().map(drop)
 }
@@ -126,7 +130,8 @@ fn size_of(port: u16) -> Option<usize> {
 /// Checks that data and roles survive a graceful shutdown and a restart.
 pub fn resumes(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     let mut first = started(context, &directory, (port, sentinel_port), &[])?;
     let mut primary = primary_of(port).ok_or_else(|| Failure::new("no primary"))?;
     fill(&mut primary)?;
@@ -144,7 +149,8 @@ pub fn resumes(context: &CaseContext) -> Outcome {
 /// Checks that SIGTERM stops every node, and that each node saves its data.
 pub fn stops(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
-    let (port, sentinel_port) = (ports::free(NODES)?, ports::free(NODES)?);
+    let port = ports::free(NODES)?;
+    let sentinel_port = ports::free(NODES)?;
     let mut first = started(context, &directory, (port, sentinel_port), &[])?;
     let ids: Vec<i32> = (0..NODES)
         .map(|node| deployment::pid_of(&directory, port + node))

@@ -62,7 +62,8 @@ fn fill(node: &Node, option: &str) -> Outcome<Vec<(String, i64)>> {
         let payload = wire.ok(&["DUMP", from])?;
         let payload = payload.as_bytes().unwrap_or_default().to_vec();
         for used in [0_u8, 3, 100, 255] {
-            let (key, amount) = (format!("{from}:{used}"), (i64::from(used) * step(option)));
+            let key = format!("{from}:{used}");
+            let amount = i64::from(used) * step(option);
             let arguments = ["RESTORE", &key, "0"].map(|word| word.as_bytes().to_vec());
             let tail = [payload.clone(), option.into(), amount.to_string().into_bytes()];
             let reply = wire.bytes(&[&arguments[..], &tail[..]].concat())?;

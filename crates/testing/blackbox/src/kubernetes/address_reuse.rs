@@ -86,7 +86,8 @@ fn pods(namespace: &Namespace) -> Outcome<HashMap<String, String>> {
 
 /// Checks in the logs that no server or sentinel of `group` has discovered a member of `other`.
 fn apart(namespace: &Namespace, group: &str, other: &str) -> Outcome {
-    let (own, foreign) = (format!("rfr-{group}-"), format!("rfr-{other}-"));
+    let own = format!("rfr-{group}-");
+    let foreign = format!("rfr-{other}-");
     let log = namespace.kubectl(&[
         "logs",
         "--tail=-1",

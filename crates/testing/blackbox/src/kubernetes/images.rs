@@ -16,7 +16,8 @@ use std::process::Command;
 /// Returns an error if a program cannot be fetched or an archive cannot be written.
 pub fn all(redoubt: &Path) -> Outcome<Vec<(String, PathBuf)>> {
     let directory = workspace::scratch("kubernetes-images")?;
-    let (debian, installation) = (setup::kubernetes::find()?.debian, Redis::find()?);
+    let debian = setup::kubernetes::find()?.debian;
+    let installation = Redis::find()?;
     let write = |name: &str, programs: &[PathBuf], entrypoint: &[&str]| -> Outcome<PathBuf> {
         let tree = Tree::new(&directory.join(name), 0)?;
         tree.open_directory("tmp")?;

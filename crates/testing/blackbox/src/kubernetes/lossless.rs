@@ -78,7 +78,8 @@ fn wait_until_ready(namespace: &Namespace, shards: usize, servers: usize) -> Out
 
 /// Deletes a pod with its volume, and waits until the pod has been created again.
 fn delete_volume(namespace: &Namespace, pod: &str) -> Outcome {
-    let (claim, object) = (format!("persistentvolumeclaim/data-{pod}"), format!("pod/{pod}"));
+    let claim = format!("persistentvolumeclaim/data-{pod}");
+    let object = format!("pod/{pod}");
     let old = [&claim, &object].map(|object| namespace.field(object, "{.metadata.uid}"));
     namespace.kubectl(&["delete", &claim, "--wait=false"])?;
     drills::kill(namespace, pod)?;

@@ -90,7 +90,8 @@ pub fn invalid_secrets(namespace: &Namespace) -> Outcome {
     let authority = Authority::new("drill")?;
     let issue =
         || authority.issue("drill", &[&namespace.host("*.shop-headless")], Lifetime::Unlimited);
-    let (issued, other) = (issue()?, issue()?);
+    let issued = issue()?;
+    let other = issue()?;
     let write = |key: &str, rule: &str| {
         let files = json!({
             "tls.crt": issued.certificate, "tls.key": key, "ca.crt": authority.certificate(),

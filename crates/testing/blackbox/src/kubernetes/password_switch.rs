@@ -141,7 +141,8 @@ fn switch(namespace: &Namespace, kind: &Kind) -> Outcome {
             let secret = wait::until("the secret", READY_MS, || {
                 namespace.secret(kind.secret, "password").ok().filter(|secret| !secret.is_empty())
             })?;
-            let (open, closed) = (login(None), login(Some(&secret)));
+            let open = login(None);
+            let closed = login(Some(&secret));
             let (first, later) = if is_on { (open, closed) } else { (closed, open) };
             let known = Login { later: Some(Box::new(later.clone())), ..first.clone() };
             let writer = Writer::start(&namespace.name, Route::Service(kind.service, 6379), known)?;

@@ -99,7 +99,8 @@ fn delete_primaries(namespace: &Namespace, fields: &str, rounds: usize) -> Outco
         replace_pod(namespace, &pod)?;
         namespace.condition(SHOP, "Progressing", "False")
     };
-    let (mut count, mut errors) = (0, Vec::new());
+    let mut count = 0;
+    let mut errors = Vec::new();
     thread::scope(|scope| {
         let deleting = scope.spawn(|| (0..rounds).try_for_each(delete));
         while !deleting.is_finished() {

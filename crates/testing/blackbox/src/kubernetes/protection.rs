@@ -30,10 +30,8 @@ pub fn default_user_off(namespace: &Namespace) -> Outcome {
     users("")?;
     namespace.group("shop", "servers: 2, users: {secret: users}")?;
     namespace.condition("redoubt/shop", "Ready", "True")?;
-    let (default, app) = (
-        namespace.login("shop")?,
-        Login { user: Some("app"), password: Some("secret".into()), ..Login::default() },
-    );
+    let default = namespace.login("shop")?;
+    let app = Login { user: Some("app"), password: Some("secret".into()), ..Login::default() };
     let writer = Writer::start(&namespace.name, Route::Sentinel("shop-sentinel", "mymaster"), app)?;
     users(r"user default off\n")?;
     for pod in ["shop-0", "shop-1"] {

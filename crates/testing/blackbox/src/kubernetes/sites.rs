@@ -118,7 +118,8 @@ pub fn standby_cluster(namespace: &Namespace) -> Outcome {
 
 fn switch_over(namespace: &Namespace, shape: &str) -> Outcome {
     let replica_of = |source: &str| {
-        let (host, secret) = (namespace.host(source), format!("{source}-password"));
+        let host = namespace.host(source);
+        let secret = format!("{source}-password");
         format!(
             "replicaOf: {{standby: true, addresses: ['{host}:6379'], password: {{secret: {secret}}}}}"
         )
@@ -164,7 +165,8 @@ pub fn active_active(namespace: &Namespace) -> Outcome {
             namespace.ready(&format!("redoubt.io/group={site}"), 3, READY_MS)?;
             namespace.condition(&format!("redoubt/{site}"), "Ready", "True")?;
             count = increment(namespace, site, count)?;
-            let (login, host) = (namespace.login(site)?, namespace.host(site));
+            let login = namespace.login(site)?;
+            let host = namespace.host(site);
             let query = |arguments: &[&str]| login.query(&host, arguments).unwrap_or_default();
             wait::until("the other region to confirm the write", READY_MS, || {
                 (query(&["REGION", "WAIT", "1", "500"]) == ":1").then_some(())
@@ -177,7 +179,8 @@ pub fn active_active(namespace: &Namespace) -> Outcome {
 
 /// Increments a counter in `group`, checks that it was `before`, and returns the new value.
 fn increment(namespace: &Namespace, group: &str, before: u64) -> Outcome<u64> {
-    let (login, host) = (namespace.login(group)?, namespace.host(group));
+    let login = namespace.login(group)?;
+    let host = namespace.host(group);
     let reply = wait::until("a write", READY_MS, || login.query(&host, &["INCR", "count"]).ok())?;
     ensure(reply.ends_with(&(before + 1).to_string()), || {
         format!("{group}: {reply} after {before}")

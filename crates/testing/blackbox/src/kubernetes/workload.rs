@@ -85,7 +85,8 @@ impl<'a> Workload<'a> {
         fields: &str,
         mistakes: impl FnOnce() -> Outcome,
     ) -> Outcome<Workload<'a>> {
-        let (namespace, written) = (self.namespace, self.writer.written());
+        let namespace = self.namespace;
+        let written = self.writer.written();
         self.finish()?;
         namespace.kubectl(&["delete", SHOP])?;
         await_no_pods(namespace)?;
@@ -159,7 +160,8 @@ fn each_key(host: &str, login: &Login, command: &str, rest: &[&str]) -> Outcome<
         accepted(client.call(arguments).inspect_err(|_| drop(connections.remove(host)))?)
     };
     let reply = |number| {
-        let (key, mut cause) = (format!("data:{number}"), String::new());
+        let key = format!("data:{number}");
+        let mut cause = String::new();
         let arguments = [&[command, &key], rest].concat();
         let reply = wait::until(&format!("{command} {key}"), FAILOVER_MS, || {
             let reply = send(host, &arguments).or_else(|failure: Failure| {

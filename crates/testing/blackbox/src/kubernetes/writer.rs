@@ -95,7 +95,8 @@ impl Writer {
             is_over: AtomicBool::new(false),
             last_error: Mutex::new(Rank::Leaf, String::new()),
         });
-        let (known, seen) = (client.clone(), shared.clone());
+        let known = client.clone();
+        let seen = shared.clone();
         let writing = thread::spawn(move || known.write(&seen));
         let writer = Writer { client, shared, writing };
         writer.await_writes(READ_MS)?;
@@ -165,7 +166,8 @@ impl WriteLog {
     /// Returns an error if the group accepts no client within `limit_ms`, or a write is missing.
     pub fn verify_at(&self, route: Route, login: Login, limit_ms: u64) -> Outcome {
         let there = ClientConfig { route, login, ..self.client.clone() };
-        let (count, mut why) = (self.shared.acknowledged.load(Ordering::Relaxed), String::new());
+        let count = self.shared.acknowledged.load(Ordering::Relaxed);
+        let mut why = String::new();
         let first = wait::until("a successful read", limit_ms, || {
             let read = there.connect().and_then(|mut client| {
                 Ok(accepted(client.call(&["GET".to_owned(), there.key(count)])?)?.text())
@@ -185,7 +187,8 @@ impl WriteLog {
 impl ClientConfig {
     fn write(&self, shared: &Shared) -> WriteStats {
         let mut stats = WriteStats::default();
-        let (mut connection, mut last) = (None, None);
+        let mut connection = None;
+        let mut last = None;
         while !shared.is_over.load(Ordering::Relaxed) {
             let number = shared.acknowledged.load(Ordering::Relaxed) + 1;
             let set = ["SET".to_owned(), self.key(number), number.to_string()];

@@ -100,8 +100,9 @@ impl Op {
     }
 
     fn generate_plain(random: &mut Random) -> Op {
-        let (string, list, number) =
-            (one(random, &STRINGS), one(random, &LISTS), random.below(100));
+        let string = one(random, &STRINGS);
+        let list = one(random, &LISTS);
+        let number = random.below(100);
         match random.below(16) {
             0 => Op::Set(string, number, false),
             1 => Op::Set(string, number, true),

@@ -64,7 +64,9 @@ pub fn woken(program: &Program, directory: &Path) -> Outcome<Finding> {
 
 /// Writes to the old primary until it returns an error. Returns the acknowledged keys.
 fn write_until_refused(group: &Deployment) -> Vec<String> {
-    let (start, mut taken, mut number) = (clock::monotonic(), Vec::new(), 0);
+    let start = clock::monotonic();
+    let mut taken = Vec::new();
+    let mut number = 0;
     let mut wire = group.server(0).ok();
     while clock::monotonic().since(start).0 < AWAKE_MS {
         number += 1;

@@ -125,8 +125,8 @@ impl<'a> Client<'a> {
             };
             value += COUNT as u64;
             let attempt = self.perform(&object.write(value, &mut random), true, &mut random)?;
-            let (is_acknowledged, is_unknown) =
-                (attempt == Attempt::Acknowledged, attempt == Attempt::Unknown);
+            let is_acknowledged = attempt == Attempt::Acknowledged;
+            let is_unknown = attempt == Attempt::Unknown;
             objects.finish_write(object, is_acknowledged, is_unknown);
             self.tally.writes[object.kind_index()] += u64::from(is_acknowledged);
             self.tally.unknown += u64::from(is_unknown);

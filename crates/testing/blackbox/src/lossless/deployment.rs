@@ -225,7 +225,8 @@ impl Testbed {
         let address = servers.address(server).to_string();
         retry(&format!("server {server} to be added"), || {
             let primary = servers.address(servers.primary_among(&others)?);
-            let (host, port) = (primary.ip().to_string(), primary.port().to_string());
+            let host = primary.ip().to_string();
+            let port = primary.port().to_string();
             if servers.layout.is_lossless {
                 Wire::open(primary.port(), RECOVERY_MS, None)?
                     .ok(&["LOSSLESS", "ADD", &address])?;

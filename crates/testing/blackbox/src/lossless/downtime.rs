@@ -34,8 +34,10 @@ pub fn measure(
     ensure(!layout.is_cluster, || "--failovers measures groups; omit --cluster".to_owned())?;
     let directory = workspace::scratch(&format!("failovers-{layout}"))?;
     let mut deployment = Testbed::start(program, layout, &directory)?;
-    let (servers, mut random) = (deployment.servers(), Random::from_seed(1));
-    let (mut kills, mut switchovers) = (Vec::new(), Vec::new());
+    let servers = deployment.servers();
+    let mut random = Random::from_seed(1);
+    let mut kills = Vec::new();
+    let mut switchovers = Vec::new();
     for _ in 0..count {
         let primary = servers.healthy(0)?;
         kills.push(downtime_ms(servers, primary, &mut random, || {

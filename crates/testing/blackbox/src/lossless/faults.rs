@@ -114,7 +114,8 @@ impl<'a> Injector<'a> {
         directory: &Path,
         seed: u64,
     ) -> Outcome<Injector<'a>> {
-        let (servers, log) = (deployment.servers(), File::create(directory.join("faults.log"))?);
+        let servers = deployment.servers();
+        let log = File::create(directory.join("faults.log"))?;
         Ok(Injector {
             deployment,
             servers,
@@ -127,7 +128,8 @@ impl<'a> Injector<'a> {
 
     /// Injects and repairs `count` faults.
     pub fn run(&mut self, count: usize) -> Outcome {
-        let (mut round, mut counts) = (FAULTS, BTreeMap::<Fault, u32>::new());
+        let mut round = FAULTS;
+        let mut counts = BTreeMap::<Fault, u32>::new();
         self.partition(&[])?;
         self.clients_progress()?;
         for number in 0..count {

@@ -21,7 +21,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Migrates slots until the run is over. Fails if no migration completes.
 pub fn run(servers: Servers, progress: &Progress, seed: u64) -> Outcome {
     let mut random = Random::from_seed(!seed);
-    let (mut started, mut completed, mut last_error) = (0, 0, String::new());
+    let mut started = 0;
+    let mut completed = 0;
+    let mut last_error = String::new();
     while !progress.is_over.load(SeqCst) {
         wait::pause(PAUSE);
         let migrated = start(servers, &mut random).and_then(|(slot, target)| {
@@ -45,7 +47,8 @@ fn start(servers: Servers, random: &mut Random) -> Outcome<(u16, usize)> {
     let target = usize::try_from(random.below(servers.all().end as u64))?;
     let tag = random.below(TAGS as u64).to_string();
     let slot = servers.query(target, &["CLUSTER", "KEYSLOT", &tag])?.text();
-    let (members, number) = (members(servers, target)?, slot.parse()?);
+    let members = members(servers, target)?;
+    let number = slot.parse()?;
     let index =
         |one: &Member| servers.all().find(|server| servers.address(*server).port() == one.port);
     let myself = members.iter().find(|one| one.is_myself());

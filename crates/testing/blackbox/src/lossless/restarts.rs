@@ -26,11 +26,14 @@ pub fn run(
     ensure(!layout.is_cluster, || "--restarts tests groups; omit --cluster".to_owned())?;
     let directory = workspace::scratch(&format!("restarts-{layout}"))?;
     let mut testbed = Testbed::start(program, layout, &directory)?;
-    let (servers, acknowledged, mut full_syncs) = (testbed.servers(), AtomicU64::new(0), 0);
+    let servers = testbed.servers();
+    let acknowledged = AtomicU64::new(0);
+    let mut full_syncs = 0;
     let all: Vec<usize> = servers.all().collect();
     fill(servers, megabytes)?;
     for _ in 0..count {
-        let (primary, target) = (servers.healthy(0)?, acknowledged.load(SeqCst) + ROUND_WRITES);
+        let primary = servers.healthy(0)?;
+        let target = acknowledged.load(SeqCst) + ROUND_WRITES;
         thread::scope(|scope| {
             for _ in 0..WRITERS {
                 scope.spawn(|| increment(servers, primary, &acknowledged));
@@ -68,7 +71,8 @@ fn connect(servers: Servers, server: usize) -> Outcome<Wire> {
 }
 
 fn fill(servers: Servers, megabytes: usize) -> Outcome {
-    let (mut wire, value) = (connect(servers, servers.healthy(0)?)?, "v".repeat(VALUE_BYTES));
+    let mut wire = connect(servers, servers.healthy(0)?)?;
+    let value = "v".repeat(VALUE_BYTES);
     for megabyte in 0..megabytes {
         let set = |key| vec!["SET".to_owned(), format!("{megabyte}:{key}"), value.clone()];
         let replies = wire.pipeline(&(0..(1 << 20) / VALUE_BYTES).map(set).collect::<Vec<_>>())?;

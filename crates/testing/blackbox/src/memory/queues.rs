@@ -13,7 +13,8 @@ const ENTRY_BYTES: usize = 4000;
 /// A stream of 5 times `maxmemory` is written, saved, loaded and replicated. One group then consumes it on the primary, and another
 /// on the promoted replica.
 pub(super) fn large_stream(stage: &mut Stage<'_>) -> Outcome {
-    let (count, mut load) = (5 * stage.setup.maxmemory / ENTRY_BYTES, Load::open(stage.port())?);
+    let count = 5 * stage.setup.maxmemory / ENTRY_BYTES;
+    let mut load = Load::open(stage.port())?;
     let mut add = |number: usize| {
         load.push(&[
             b"XADD",

@@ -196,7 +196,8 @@ impl Stage<'_> {
 
     /// Starts another server.
     pub(super) fn add_server(&mut self) -> Outcome {
-        let (Setup { maxmemory, loops, .. }, name) = (self.setup, self.servers.len().to_string());
+        let Setup { maxmemory, loops, .. } = self.setup;
+        let name = self.servers.len().to_string();
         let cgroup = Cgroup::with_memory_limit(&name, self.setup.limit_bytes as u64)?;
         let mut settings = vec![
             format!("maxmemory {maxmemory}"),
@@ -258,7 +259,8 @@ impl Stage<'_> {
         item_bytes: usize,
         mut add: impl FnMut(&mut Load, usize) -> Outcome,
     ) -> Outcome<usize> {
-        let (mut load, mut count) = (Load::open(self.port())?, 0);
+        let mut load = Load::open(self.port())?;
+        let mut count = 0;
         let goal_bytes = self.setup.maxmemory / 100 * percent;
         loop {
             let used_bytes = self.number(0, "used_memory")?;
@@ -337,7 +339,8 @@ fn sample(observed: &Mutex<Observed>, is_over: &AtomicBool) {
 
 /// Runs the well-behaved client, and returns its longest wait in milliseconds.
 fn behave(observed: &Mutex<Observed>, is_over: &AtomicBool) -> Outcome<u64> {
-    let (mut longest_ms, mut connection) = (0, None);
+    let mut longest_ms = 0;
+    let mut connection = None;
     while !is_over.load(Relaxed) {
         wait::pause(OBSERVATION_INTERVAL);
         let (Some(port), began) = (observed.lock().port, clock::monotonic()) else {

@@ -128,7 +128,8 @@ fn steady_eviction(stage: &mut Stage<'_>) -> Outcome {
 /// Values of 10 KB displace those of 300 bytes, whose pages they cannot reuse.
 fn growing_values(stage: &mut Stage<'_>, policy: &str) -> Outcome {
     stage.set_policy(policy)?;
-    let (mut load, small) = (Load::open(stage.port())?, stage.setup.maxmemory / 300);
+    let mut load = Load::open(stage.port())?;
+    let small = stage.setup.maxmemory / 300;
     (0..small).try_for_each(|number| set(&mut load, number, 300))?;
     (0..stage.setup.maxmemory / 5_000)
         .try_for_each(|number| set(&mut load, small + number, 10_000))?;
@@ -138,7 +139,8 @@ fn growing_values(stage: &mut Stage<'_>, policy: &str) -> Outcome {
 /// Fills the cache, and returns a function that overwrites some of its strings with each call.
 fn overwriter(stage: &mut Stage<'_>) -> Outcome<impl FnMut() -> Outcome + use<>> {
     let count = stage.fill(VALUE_BYTES)?;
-    let (mut load, mut next) = (Load::open(stage.port())?, 0);
+    let mut load = Load::open(stage.port())?;
+    let mut next = 0;
     Ok(move || {
         next += 2_000;
         (next..next + 2_000).try_for_each(|number| set(&mut load, number % count, VALUE_BYTES))?;
@@ -203,7 +205,9 @@ fn fill_with_hash(stage: &mut Stage<'_>) -> Outcome<usize> {
 }
 
 fn hash_snapshot(stage: &mut Stage<'_>) -> Outcome {
-    let (count, mut load, mut next) = (fill_with_hash(stage)?, Load::open(stage.port())?, 0);
+    let count = fill_with_hash(stage)?;
+    let mut load = Load::open(stage.port())?;
+    let mut next = 0;
     save(stage, || {
         next += 2_000;
         (next..next + 2_000).try_for_each(|number| set_field(&mut load, number % count))?;
@@ -285,11 +289,13 @@ fn unread_replies(stage: &mut Stage<'_>) -> Outcome {
 
 /// A client requests every value before it reads any, and then receives them all.
 fn unread_pipeline(stage: &mut Stage<'_>) -> Outcome {
-    let (count, mut load) = (stage.fill(20_000)?, Load::open(stage.port())?);
+    let count = stage.fill(20_000)?;
+    let mut load = Load::open(stage.port())?;
     (0..count).try_for_each(|number| load.queue(&[b"GET", key(number).as_bytes()]))?;
     load.send()?;
     // The server has done all that it will once its memory stops changing.
-    let (mut before, mut equal) = (0, 0);
+    let mut before = 0;
+    let mut equal = 0;
     wait::until("the pipeline to stop", super::load::TIMEOUT_MS, || {
         let megabytes = stage.number(0, "used_memory").unwrap_or(0) >> 20;
         equal = if std::mem::replace(&mut before, megabytes) == megabytes { equal + 1 } else { 0 };
@@ -380,7 +386,8 @@ fn report_released(stage: &Stage<'_>, percent: u64) -> Outcome {
 }
 
 fn after_deletions(stage: &mut Stage<'_>) -> Outcome {
-    let (count, mut load) = (stage.fill(VALUE_BYTES)?, Load::open(stage.port())?);
+    let count = stage.fill(VALUE_BYTES)?;
+    let mut load = Load::open(stage.port())?;
     let mut deleted = (0..count).filter(|number| number % 10 != 0);
     deleted.try_for_each(|number| load.push(&[b"DEL", key(number).as_bytes()]))?;
     load.finish()?;

@@ -29,8 +29,10 @@ fn adjacent_ports() -> Outcome<u16> {
 
 /// Increments a counter in each region, with a switchover in between if only one accepts writes.
 fn write_in_both(program: &Program, name: &str, is_active_active: bool) -> Outcome {
-    let (dir, port) = (workspace::scratch(name)?, adjacent_ports()?);
-    let (log, mut up) = (dir.join("output"), program.command());
+    let dir = workspace::scratch(name)?;
+    let port = adjacent_ports()?;
+    let log = dir.join("output");
+    let mut up = program.command();
     up.current_dir(&dir).args(["up", "--regions", "2", "--nodes", "1", "--tls"]);
     up.args(["--port", &port.to_string(), "--sentinel-port", &(port + 10).to_string()]);
     up.args(is_active_active.then_some("--active-active"));

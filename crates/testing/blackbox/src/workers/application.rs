@@ -202,7 +202,8 @@ impl Application {
     }
 
     pub fn print_counts(&self) {
-        let (accepted, completed) = (self.jobs("accepted"), self.jobs("completed"));
+        let accepted = self.jobs("accepted");
+        let completed = self.jobs("completed");
         println!(
             "  {}: {} jobs enqueued, {} lost, {} repeated, {} errors, {} worker restarts",
             self.name,
@@ -222,7 +223,8 @@ impl Application {
 
     /// Checks that the application has not caught any exception.
     pub fn check_no_errors(&self) -> Outcome {
-        let (errors, path) = (self.read("errors"), self.journal.join("errors"));
+        let errors = self.read("errors");
+        let path = self.journal.join("errors");
         let first = errors.lines().next();
         ensure(first.is_none(), || format!("{} contains {first:?}", path.display()))
     }

@@ -191,7 +191,8 @@ impl Cluster {
     /// Moves the initial slots of `shard` to the next one, except for the first, without which it would become a replica.
     fn move_slots(&self, shard: usize) -> Outcome {
         let topology = &self.deployment.topology;
-        let (source, target) = (self.primary(shard)?, self.primary((shard + 1) % SHARDS)?);
+        let source = self.primary(shard)?;
+        let target = self.primary((shard + 1) % SHARDS)?;
         let (first, last, _) = SLOTS[shard];
         let second = (first.parse::<u16>()? + 1).to_string();
         let id = topology.query(target, &["CLUSTER", "MYID"])?.text();

@@ -134,7 +134,8 @@ impl Options {
     }
 
     fn monitor(&self, index: u16, first_port: u16, sentinels: usize) -> Vec<String> {
-        let (first, quorum) = (self.first_host(), sentinels / 2 + 1);
+        let first = self.first_host();
+        let quorum = sentinels / 2 + 1;
         let mut settings = vec![
             format!("sentinel monitor mymaster {first} {first_port} {quorum}"),
             format!("sentinel down-after-milliseconds mymaster {}", self.down_after_ms),

@@ -55,7 +55,8 @@ pub(super) fn start(
 
 /// Starts the node that is configured with `port`, in place of a supervisor that does not restart nodes.
 pub(super) fn start_node(program: &Program, group: &Path, port: u16) -> Outcome<Process> {
-    let (mut command, directory) = (program.command(), directory_of(group, port)?);
+    let mut command = program.command();
+    let directory = directory_of(group, port)?;
     command.args(["server", "redoubt.conf"]).current_dir(&directory);
     Process::start(command, &directory.join("redoubt.log"))
 }

@@ -119,7 +119,8 @@ fn extract(archive: &Path, directory: &Path) -> Outcome {
 
 /// Moves a file to the blob directory and returns its descriptor.
 fn blob(directory: &Path, file: &Path, kind: &str) -> Outcome<Value> {
-    let (sum, size) = (digest(file)?, fs::metadata(file)?.len());
+    let sum = digest(file)?;
+    let size = fs::metadata(file)?.len();
     fs::rename(file, directory.join(BLOBS).join(&sum))?;
     Ok(json!({ "mediaType": kind, "digest": format!("sha256:{sum}"), "size": size }))
 }

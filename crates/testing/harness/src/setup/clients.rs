@@ -172,7 +172,8 @@ impl Client {
 /// Returns an error if Python is missing or the package cannot be downloaded.
 pub fn redis_py_5() -> Outcome<Command> {
     const LOCK_FILE: &str = "requirements-5.txt";
-    let (directory, venv) = (Client::Python.directory(), workspace::target().join("redis-py-5"));
+    let directory = Client::Python.directory();
+    let venv = workspace::target().join("redis-py-5");
     let install = || install_python("redis-py 5", &venv, &directory.join(LOCK_FILE));
     super::workers::install_if_changed(&directory, LOCK_FILE, &venv, install)?;
     let mut command = Command::new(venv.join("bin/python3"));

@@ -18,7 +18,8 @@ pub fn programs() -> PathBuf {
 /// # Errors
 /// Returns an error if Python is missing or the packages cannot be downloaded.
 pub fn python() -> Outcome<PathBuf> {
-    let (venv, requirements) = (installed("venv"), programs().join("requirements.txt"));
+    let venv = installed("venv");
+    let requirements = programs().join("requirements.txt");
     let install = || install_python("pytest and valkey-glide", &venv, &requirements);
     install_if_changed(&programs(), "requirements.txt", &venv, install)?;
     Ok(venv.join("bin/python3"))
@@ -30,7 +31,8 @@ pub fn python() -> Outcome<PathBuf> {
 /// Returns an error if Python is missing or the archive cannot be downloaded.
 pub fn redis_py_source() -> Outcome<PathBuf> {
     const LOCK_FILE: &str = "redis-py-source.txt";
-    let (mut pip, source) = (Command::new(python()?), installed("redis-py"));
+    let mut pip = Command::new(python()?);
+    let source = installed("redis-py");
     install_if_changed(&programs(), LOCK_FILE, &source, || {
         let download = workspace::scratch("redis-py-download")?;
         pip.args(["-m", "pip", "download", "--no-deps", "--no-binary", "redis", "--dest"]);
@@ -54,7 +56,8 @@ pub fn redis_py_source() -> Outcome<PathBuf> {
 /// # Errors
 /// Returns an error if Java or a library is unavailable, or the application does not compile.
 pub fn spring() -> Outcome<Command> {
-    let (source, classes) = (programs().join("spring"), installed("spring"));
+    let source = programs().join("spring");
+    let classes = installed("spring");
     build_java("Spring Data Redis", &source, "SpringCache.java", &classes)?;
     Ok(java(&classes, "SpringCache"))
 }

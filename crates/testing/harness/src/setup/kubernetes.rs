@@ -36,8 +36,8 @@ pub struct Programs {
 /// Returns an error if a program cannot be fetched.
 pub fn find() -> Outcome<Programs> {
     let _lock = super::lock("kubernetes")?;
-    let (prefix, debian) =
-        (workspace::target().join("kubernetes-1.34"), workspace::target().join("containerd"));
+    let prefix = workspace::target().join("kubernetes-1.34");
+    let debian = workspace::target().join("containerd");
     if !prefix.join("bin/kubelet").is_file() {
         conda::install("Kubernetes", &prefix, &CONDA_PACKAGES)?;
     }

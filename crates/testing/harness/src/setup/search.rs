@@ -15,8 +15,8 @@ pub fn baselines() -> Outcome<Command> {
     if !Path::new("/usr/share/wordnet/data.noun").exists() {
         super::apt_install(&["wordnet-base"])?;
     }
-    let (directory, venv) =
-        (workspace::root().join("tests/search"), workspace::target().join("search-venv"));
+    let directory = workspace::root().join("tests/search");
+    let venv = workspace::target().join("search-venv");
     let install =
         || install_python("tantivy and usearch", &venv, &directory.join("requirements.txt"));
     install_if_changed(&directory, "requirements.txt", &venv, install)?;

@@ -69,7 +69,8 @@ pub fn asynq() -> Outcome<PathBuf> {
 }
 
 fn python_environment(name: &str, lock_file: &'static str) -> Outcome<PathBuf> {
-    let (venv, requirements) = (installed(name), programs().join(lock_file));
+    let venv = installed(name);
+    let requirements = programs().join(lock_file);
     let install = || install_python(&workspace::name_of(&requirements), &venv, &requirements);
     install_if_changed(&programs(), lock_file, &venv, install)?;
     Ok(venv.join("bin/python3"))

@@ -19,8 +19,8 @@ pub fn programs() -> PathBuf {
 /// # Errors
 /// Returns an error if Python is missing or the packages cannot be downloaded.
 pub fn python() -> Outcome<PathBuf> {
-    let (venv, requirements) =
-        (workspace::target().join("workers-venv"), programs().join("requirements.txt"));
+    let venv = workspace::target().join("workers-venv");
+    let requirements = programs().join("requirements.txt");
     let install = || install_python("Celery and RQ", &venv, &requirements);
     install_if_changed(&programs(), "requirements.txt", &venv, install)?;
     Ok(venv.join("bin/python3"))
@@ -43,7 +43,8 @@ pub(super) fn install_if_changed(
     install: impl FnOnce() -> Outcome,
 ) -> Outcome {
     let _lock = super::lock(lock_file)?;
-    let (pinned, copy) = (fs::read(directory.join(lock_file))?, destination.join(lock_file));
+    let pinned = fs::read(directory.join(lock_file))?;
+    let copy = destination.join(lock_file);
     if fs::read(&copy).is_ok_and(|installed| installed == pinned) {
         return Ok(());
     }

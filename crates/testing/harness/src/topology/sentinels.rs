@@ -48,7 +48,8 @@ impl Topology {
 }
 
 fn expect(sentinel: u16, member: &Value, name: &str, expected: &str) -> Outcome {
-    let (found, port) = (member.field(name), member.field("port"));
+    let found = member.field(name);
+    let port = member.field("port");
     ensure(found == expected, || {
         format!("sentinel {sentinel}: {name} of {port} is {found}, not {expected}")
     })

@@ -74,7 +74,8 @@ impl Mutation {
     /// Changes a frame as a sender with this mutation would.
     pub(super) fn alter_frame(self, frame: &mut Frame) {
         if let Some(report) = frame.report.as_mut().filter(|_| self == Mutation::ReportEarly) {
-            let (heard, complete) = (report.sent, report.sent);
+            let heard = report.sent;
+            let complete = report.sent;
             report.marks =
                 report.marks.map(|marks| marks.map(|marks| Marks { heard, complete, ..marks }));
         }

@@ -204,7 +204,8 @@ impl Key for LockedKey<'_> {
 
     fn originate(&mut self, writes: &[(Name, Write)]) {
         let origin = self.journal.begin(self.transaction, self.slot, self.now_us);
-        let (id, mut entries) = (key_id(self.slot), std::mem::take(&mut self.transaction.entries));
+        let id = key_id(self.slot);
+        let mut entries = std::mem::take(&mut self.transaction.entries);
         activeactive::key::record(self, id, &origin, writes, &mut entries);
         self.transaction.entries = entries;
     }
@@ -226,7 +227,8 @@ impl Key for LockedKey<'_> {
 
 impl MemoryStore {
     pub(super) fn key(&mut self, slot: u16) -> LockedKey<'_> {
-        let (stored, now_us) = (self.keys.entry(slot).or_default(), self.now_us);
+        let stored = self.keys.entry(slot).or_default();
+        let now_us = self.now_us;
         LockedKey {
             stored,
             slot,
@@ -319,7 +321,8 @@ impl Locked for MemoryStore {
 
     /// The only edit appends `commands` to a string.
     fn run(&mut self, id: KeyId<'_>, commands: &[u8]) -> bool {
-        let (mut key, name) = (self.key(id.slot), Tag::String.name());
+        let mut key = self.key(id.slot);
+        let name = Tag::String.name();
         let value = [&key.get(&name).unwrap_or_default(), commands].concat();
         key.set(&name, Some(&value));
         true

@@ -40,7 +40,8 @@ pub(super) fn run(
     if slot >= TOKEN_KEYS {
         return any_command(random, key);
     }
-    let (is_counter, present) = (slot.is_multiple_of(2), tokens_of(key.stored));
+    let is_counter = slot.is_multiple_of(2);
+    let present = tokens_of(key.stored);
     if (GROWING_KEYS..APPENDED_KEY).contains(&slot) && present != 0 && random.one_in(3) {
         if is_counter || random.one_in(3) {
             ledger.remove(slot, present, writer);
@@ -59,14 +60,16 @@ pub(super) fn run(
 }
 
 fn any_command(random: &mut Random, key: &mut LockedKey<'_>) -> Writes {
-    let (member, number) = ([random.below(3).to_le_bytes()[0]], random.below(100));
+    let member = [random.below(3).to_le_bytes()[0]];
+    let number = random.below(100);
     let text = number.to_string().into_bytes();
     // Half of the expiries end within the run.
     let lifetime_ms = if number.is_multiple_of(2) { number * 50 } else { number << 30 };
     let at = (key.now_us / 1000 + lifetime_ms).to_be_bytes();
     let kind = key.kind();
     let is = |wanted: Kind| kind.is_none_or(|kind| kind == wanted);
-    let (field, expiry) = (Tag::Field.with(&member), Tag::Expiry.name());
+    let field = Tag::Field.with(&member);
+    let expiry = Tag::Expiry.name();
     match random.below(19) {
         0 if kind.is_some() => delete(key),
         1 => {
@@ -111,7 +114,8 @@ fn any_command(random: &mut Random, key: &mut LockedKey<'_>) -> Writes {
 }
 
 pub(super) fn append(key: &mut LockedKey<'_>, byte: u8) -> Writes {
-    let (name, commands) = (Tag::String.name(), vec![byte]);
+    let name = Tag::String.name();
+    let commands = vec![byte];
     let before = key.get(&name);
     let is_creation = before.is_none();
     key.set(&name, Some(&[before.unwrap_or_default(), commands.clone()].concat()));

@@ -223,7 +223,8 @@ impl World {
 
     fn start(&mut self, region: usize, slots: SlotMap<bool>, data: Snapshot) -> u64 {
         (self.last_id, self.last_writer) = (self.last_id + 1, self.last_writer + 1);
-        let (mut store, skew_us) = (MemoryStore::default(), self.random.below(SKEW_US_MAX));
+        let mut store = MemoryStore::default();
+        let skew_us = self.random.below(SKEW_US_MAX);
         let now = time_at(self.step, skew_us);
         store.keys = data.keys;
         store.journal.update(&data.journal);
@@ -245,7 +246,8 @@ impl World {
         let keys =
             sources.flat_map(|one| &one.store.keys).filter(|(slot, _)| **slot < GROWING_KEYS);
         let required = keys.map(|(slot, key)| (*slot, tokens_of(key))).collect();
-        let (snapshots, runs_until) = (Vec::new(), None);
+        let snapshots = Vec::new();
+        let runs_until = None;
         let primary = Primary {
             region,
             slots,
@@ -333,7 +335,8 @@ impl World {
 
     /// Moves a slot to the other primary of its region, if there is one.
     fn migrate(&mut self) {
-        let (source, slot) = (self.random_primary(), self.random_slot());
+        let source = self.random_primary();
+        let slot = self.random_slot();
         let Primary { region, runs_until, ref slots, .. } = self.primaries[&source];
         let is_other = |id: u64, one: &Primary| {
             id != source && one.region == region && one.runs_until.is_none()
@@ -344,7 +347,8 @@ impl World {
         };
         self.has_migrated = true;
         let moved = SlotMap::from_fn(|other| other == slot);
-        let (mut key, mut state) = (None, Update::reset(&moved, Marks::default()));
+        let mut key = None;
+        let mut state = Update::reset(&moved, Marks::default());
         for (id, is_target) in [(source, false), (target, true)] {
             let primary = self.primaries.get_mut(&id).expect("both were found");
             let exported = primary.store.journal.export(&moved).expect("the journal is in use");
@@ -372,14 +376,16 @@ impl World {
     }
 
     fn run_command(&mut self) {
-        let (id, slot) = (self.random_primary(), self.random_slot());
+        let id = self.random_primary();
+        let slot = self.random_slot();
         let is_ordered = self.random.one_in(8) && u32::from(self.ordered) < TOKENS_MAX;
         let slot = if is_ordered { KEYS } else { slot };
         let primary = self.primaries.get_mut(&id).filter(|primary| *primary.slots.get(slot));
         let has_clients =
             |one: &&mut Primary| one.runs_until.is_none() || self.replacement == SplitBrain;
         let Some(primary) = primary.filter(has_clients) else { return };
-        let (now, writer) = (primary.now(self.step), primary.store.journal.writer());
+        let now = primary.now(self.step);
+        let writer = primary.store.journal.writer();
         if !primary.is_open(self.catch_up_timeout_us, now)
             && self.mutation != Some(Mutation::ServeEarly)
         {
@@ -404,7 +410,8 @@ impl World {
 
     fn advance(&mut self) {
         self.step += 1;
-        let (step, is_strict) = (self.step, self.is_strict());
+        let step = self.step;
+        let is_strict = self.is_strict();
         self.primaries.retain(|_, primary| primary.runs_until.is_none_or(|until| step < until));
         for primary in self.primaries.values_mut() {
             let now = primary.now(step);
@@ -501,11 +508,14 @@ impl World {
 
     fn connect(&mut self, (from, to): (u64, u64)) {
         self.last_id += 1;
-        let (session, sender) = (self.last_id, &self.primaries[&from]);
-        let (offer, own) = (sender.site.offer(session), sender.region);
+        let session = self.last_id;
+        let sender = &self.primaries[&from];
+        let offer = sender.site.offer(session);
+        let own = sender.region;
         let credentials = sender.site.credentials(0);
         let receiver = self.primaries.get_mut(&to).expect("the caller has checked it");
-        let (now, other) = (receiver.now(self.step), receiver.region);
+        let now = receiver.now(self.step);
+        let other = receiver.region;
         let peer = peer_index(other, own);
         let admitted = match self.mutation {
             Some(Mutation::TrustFormerPrimary) => {

@@ -74,7 +74,8 @@ pub fn simulate_large(
 
 impl World {
     fn run_scenario(&mut self) -> Result<Report, String> {
-        let (nodes, timeout) = (self.hosts.len(), self.shape.timeout);
+        let nodes = self.hosts.len();
+        let timeout = self.shape.timeout;
         self.form();
         self.await_agreement("formation")?;
         let formation = self.now;
@@ -145,7 +146,8 @@ impl World {
     }
 
     fn await_agreement(&mut self, after: &str) -> Result<Millis, String> {
-        let (began, bound) = (self.now, self.shape.timeout + HEALING_BOUND);
+        let began = self.now;
+        let bound = self.shape.timeout + HEALING_BOUND;
         while self.checks.violation.is_none() && !(self.serves_all_slots() && self.is_whole()) {
             self.run(AGREEMENT_INTERVAL);
             if self.now.since(began) > bound {

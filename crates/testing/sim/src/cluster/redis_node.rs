@@ -114,7 +114,8 @@ impl RedisNode {
         mut random: Random,
         now: Millis,
     ) -> RedisNode {
-        let (port, bus_port) = (settings.announced.port, settings.announced.bus_port);
+        let port = settings.announced.port;
+        let bus_port = settings.announced.bus_port;
         let address = Address { ip: "10.0.0.1".to_owned(), port, other_port: 0, bus_port };
         let mut model = RedisNode {
             id: NodeId::generate(&mut random),
@@ -178,7 +179,8 @@ impl RedisNode {
             return None;
         }
         let mut text = self.lines();
-        let (current, voted) = (self.current_epoch, self.voted_epoch);
+        let current = self.current_epoch;
+        let voted = self.voted_epoch;
         let _infallible = writeln!(text, "vars currentEpoch {current} lastVoteEpoch {voted}");
         Some(text)
     }
@@ -196,7 +198,8 @@ impl RedisNode {
                 (None, false) => "",
             };
             let primary = node.follows.map_or_else(|| "-".to_owned(), |id| id.to_string());
-            let (port, bus) = (node.address.port, node.address.bus_port);
+            let port = node.address.port;
+            let bus = node.address.bus_port;
             let slots =
                 if node.slots.is_empty() { String::new() } else { format!(" {}", node.slots) };
             let epoch = node.epoch;

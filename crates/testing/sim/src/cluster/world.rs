@@ -181,7 +181,8 @@ impl World {
 
     /// Starts the process of a node, unless it is running.
     pub(super) fn start(&mut self, host: usize) {
-        let (now, seed) = (self.now, self.seed);
+        let now = self.now;
+        let seed = self.seed;
         let entry = &mut self.hosts[host];
         if entry.machine.is_some() {
             return;
@@ -197,7 +198,8 @@ impl World {
             _ => entry.disk.clone(),
         };
         let random = Random::from_seed(seed ^ (host as u64) << 32 ^ entry.lives << 48);
-        let (settings, text) = (entry.settings.clone(), text.unwrap_or_default());
+        let settings = entry.settings.clone();
+        let text = text.unwrap_or_default();
         entry.machine = Some(Machine::start(entry.is_redis, settings, &text, random, now));
         (entry.silence, entry.source, entry.is_paused) = (None, None, false);
         self.perform(host);

@@ -50,7 +50,8 @@ pub(super) async fn fetch(connection: &mut Connection<'_>, place: Place) -> Opti
 impl World<'_> {
     /// Runs the client on a host.
     pub(super) async fn run_client(&self, host: HostId) -> Checked {
-        let (tags, nodes) = (self.setup.tags(), self.setup.nodes().collect::<Vec<_>>());
+        let tags = self.setup.tags();
+        let nodes = self.setup.nodes().collect::<Vec<_>>();
         let tag = tags[host % tags.len()];
         loop {
             self.sleep(self.between(1, PAUSE_MS) * self.slowdown.get()).await;

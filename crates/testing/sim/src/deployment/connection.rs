@@ -50,7 +50,9 @@ impl World<'_> {
 impl Connection<'_> {
     /// Sends commands whose words are separated by spaces, and returns all of their replies or none.
     pub(super) async fn call(&mut self, commands: &[impl AsRef<str>]) -> Option<Vec<Value>> {
-        let (mut output, mut input, mut replies) = (Vec::new(), Vec::new(), Vec::new());
+        let mut output = Vec::new();
+        let mut input = Vec::new();
+        let mut replies = Vec::new();
         for command in commands {
             resp::command_into(&mut output, &command.as_ref().split(' ').collect::<Vec<_>>());
         }

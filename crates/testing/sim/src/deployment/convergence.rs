@@ -18,7 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 impl World<'_> {
     /// Waits until all nodes agree, checks their data against the history, and returns the primary of each shard.
     pub(super) async fn converge(&self) -> Checked<Vec<HostId>> {
-        let (topology, mut intervened) = (self.setup.topology, self.now());
+        let topology = self.setup.topology;
+        let mut intervened = self.now();
         self.has_load.set(false);
         self.within(BOUND, async || {
             let mut primaries = Vec::new();
@@ -80,7 +81,8 @@ impl World<'_> {
                 .connect(self.setup.admin(), node, SENTINEL_PORT)
                 .text("SENTINEL MASTER main")
                 .await;
-            let (replicas, others) = (nodes.len() - 1, shard.sentinels.len() - 1);
+            let replicas = nodes.len() - 1;
+            let others = shard.sentinels.len() - 1;
             for part in [
                 format!(" ip {ip} "),
                 " flags master ".to_owned(),
@@ -113,8 +115,8 @@ impl World<'_> {
         let mut states = Vec::new();
         for &node in nodes {
             let mut connection = self.connect(self.setup.admin(), node, PORT);
-            let (info, digest) =
-                (connection.text("INFO replication").await, connection.text("DEBUG DIGEST").await);
+            let info = connection.text("INFO replication").await;
+            let digest = connection.text("DEBUG DIGEST").await;
             require(digest.len() == 40, || format!("node {node} has no digest: {digest}"))?;
             states.push(format!(
                 "{} {} {digest}",
@@ -129,7 +131,8 @@ impl World<'_> {
 
     /// Checks that all nodes of a cluster have the same slot map.
     pub(super) async fn check_slots(&self, nodes: Range<HostId>) -> Checked {
-        let (mut maps, first) = (Vec::new(), nodes.start);
+        let mut maps = Vec::new();
+        let first = nodes.start;
         for node in nodes {
             self.check_field(node, "CLUSTER INFO", "cluster_state", "ok").await?;
             // A replica that does not vote has `nofailover` only in the views of the others.
@@ -154,7 +157,8 @@ impl World<'_> {
     /// Checks that the keys of each slot are on one primary.
     async fn check_placement(&self, primaries: &[HostId]) -> Checked {
         for tag in self.setup.tags() {
-            let (slot, mut holders) = (self.slot_of(primaries[0], tag).await, Vec::new());
+            let slot = self.slot_of(primaries[0], tag).await;
+            let mut holders = Vec::new();
             for &node in primaries {
                 let count = self.query(node, &format!("CLUSTER COUNTKEYSINSLOT {slot}")).await;
                 holders.extend((count != "0").then_some(node));

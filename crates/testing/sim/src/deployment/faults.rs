@@ -226,8 +226,8 @@ impl World<'_> {
     ) -> Checked {
         self.note(format_args!("FAULT {fault:?} on node {node} begins"));
         self.count("faults", 1);
-        let (shard, end) =
-            (self.setup.shard_of(node).nodes(), futures_util::FutureExt::shared(end));
+        let shard = self.setup.shard_of(node).nodes();
+        let end = futures_util::FutureExt::shared(end);
         match fault {
             Fault::Kill => self.stop(node, end).await,
             Fault::PowerCut => self.cut_power(node, end).await,
@@ -350,7 +350,8 @@ impl World<'_> {
     }
 
     pub(super) async fn isolate(&self, node: HostId, end: impl Future) {
-        let (isolations, began) = (&self.nodes[node].isolations, self.now());
+        let isolations = &self.nodes[node].isolations;
+        let began = self.now();
         isolations.borrow_mut().push(began);
         self.block(Self::paths(node, self.setup.nodes()), end).await;
         remove_one(&mut isolations.borrow_mut(), &began);
@@ -412,7 +413,8 @@ fn damage_file(kernel: &mut Kernel, node: HostId) {
     let chosen = index(&mut kernel.random, files.len());
     // A node without persistence has nothing to damage.
     let Some((path, mut bytes)) = files.into_iter().nth(chosen) else { return };
-    let (len, position) = (bytes.len(), index(&mut kernel.random, bytes.len()));
+    let len = bytes.len();
+    let position = index(&mut kernel.random, bytes.len());
     let kind = crate::draw::pick(&mut kernel.random, &["truncated", "zeroed", "flipped"]);
     match kind {
         "truncated" => bytes.truncate(position),

@@ -45,7 +45,8 @@ impl World<'_> {
         // A rewrite removes the part of the log that a voter may need.
         self.configure(members, "auto-aof-rewrite-percentage 0").await?;
         self.sleep(LOAD_MS).await;
-        let (before, lagging) = (full_syncs(), self.pick(members));
+        let before = full_syncs();
+        let lagging = self.pick(members);
         self.isolate(lagging, self.sleep(self.between(0, 500))).await;
         let kills = members.iter().map(|&node| self.stop(node, self.sleep(self.pick(&[0, 3_000]))));
         join_all(kills).await;
@@ -62,7 +63,8 @@ impl World<'_> {
     /// Moves the files of each voter to the host of the next one, and sends the voters their new addresses.
     pub(super) async fn relocate(&self, primary: HostId) -> Checked {
         self.round.borrow_mut().push(format!("{:?}", Fault::Relocation));
-        let (members, mut voters) = (&self.setup.shard_of(primary).members, Vec::new());
+        let members = &self.setup.shard_of(primary).members;
+        let mut voters = Vec::new();
         let moves = || members.iter().copied().zip(members.iter().copied().cycle().skip(1));
         for (from, to) in moves() {
             let status = self.query(from, "INFO lossless").await;

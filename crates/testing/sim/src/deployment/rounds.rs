@@ -92,8 +92,8 @@ impl World<'_> {
         primary: HostId,
         mut allows: impl FnMut(Strike) -> bool,
     ) -> Vec<Strike> {
-        let (turns, is_spread) =
-            (self.setup.shard_of(primary).nodes().into_iter().cycle(), self.one_in(2));
+        let turns = self.setup.shard_of(primary).nodes().into_iter().cycle();
+        let is_spread = self.one_in(2);
         let count = if is_spread { self.between(3, 6) } else { self.between(1, 4) };
         let nodes = (0..count)
             .zip(turns)
@@ -142,7 +142,8 @@ impl World<'_> {
             return Ok(());
         };
         self.round.borrow_mut().push(format!("lasting {fault:?} on {victim}"));
-        let (start_ms, is_over) = (self.between(0, WINDOW_MS), Cell::new(false));
+        let start_ms = self.between(0, WINDOW_MS);
+        let is_over = Cell::new(false);
         let end = async {
             while !is_over.get() {
                 self.sleep(10).await;
@@ -202,7 +203,8 @@ impl World<'_> {
     /// does not vote has left a stopped primary.
     async fn check_service(&self, victim: HostId) -> Checked {
         let healthy = self.setup.nodes().filter(|&node| node != victim).collect::<Vec<_>>();
-        let (host, mut tags) = (self.setup.admin(), self.setup.tags());
+        let host = self.setup.admin();
+        let mut tags = self.setup.tags();
         self.within(SERVICE_BOUND, async || {
             while let [tag, rest @ ..] = tags {
                 let contact = self.pick(&healthy);

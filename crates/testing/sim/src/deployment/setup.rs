@@ -344,13 +344,16 @@ impl Setup {
 
     /// Writes the configuration of a new node, with the additional `lines`.
     pub(super) fn install(&self, node: HostId, disk: &mut Disk, lines: &str) {
-        let (shard, timeout_ms) = (self.shard_of(node), self.timeout_ms);
-        let (first, quorum) = (address_of(shard.members[0]), shard.members.len() / 2 + 1);
+        let shard = self.shard_of(node);
+        let timeout_ms = self.timeout_ms;
+        let first = address_of(shard.members[0]);
+        let quorum = shard.members.len() / 2 + 1;
         let sentinel = format!(
             "sentinel monitor main {first} {PORT} {quorum}\nsentinel down-after-milliseconds main {timeout_ms}\n\
              sentinel failover-timeout main 5000\n"
         );
-        let (mut parts, mut settings) = (vec![COMMON.to_owned()], self.settings.clone());
+        let mut parts = vec![COMMON.to_owned()];
+        let mut settings = self.settings.clone();
         if self.is_cluster_node(node) {
             // A validity factor of 0 alone lets a replica that has lost its disk replace an isolated primary, as in Redis.
             parts.push(format!(

@@ -44,7 +44,9 @@ pub(super) struct Node {
 
 impl World<'_> {
     pub(super) async fn supervise(&self, host: HostId) -> Checked {
-        let (node, mut server, mut sentinel) = (&self.nodes[host], None, None);
+        let node = &self.nodes[host];
+        let mut server = None;
+        let mut sentinel = None;
         let exit = |process: Option<ProcessId>| {
             process.map_or(Some(Exit::Killed), |process| self.kernel().exit(process))
         };

@@ -254,7 +254,8 @@ impl Disk {
         if self.has(Defect::FailingSync) {
             return Err(Errno::EIO);
         }
-        let (lies, inode) = (self.has(Defect::LyingSync), &mut self.inodes[id]);
+        let lies = self.has(Defect::LyingSync);
+        let inode = &mut self.inodes[id];
         if inode.is_directory {
             self.earlier_names.clear();
             self.commits += 1;
@@ -288,7 +289,8 @@ mod tests {
 
     #[test]
     fn replacing_a_file_needs_both_syncs() {
-        let (mut disk, temporary) = (Disk::default(), Path::new("/data/b"));
+        let mut disk = Disk::default();
+        let temporary = Path::new("/data/b");
         disk.put("a", b"old".to_vec());
         let id = disk.allocate(false, Duration::ZERO).unwrap();
         disk.link(id, temporary).unwrap();

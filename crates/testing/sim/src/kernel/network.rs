@@ -190,7 +190,8 @@ impl Network {
         bytes: &[u8],
         filter: Filter,
     ) -> nix::Result<usize> {
-        let (len, socket) = (self.room(id).min(bytes.len()), self.socket(id));
+        let len = self.room(id).min(bytes.len());
+        let socket = self.socket(id);
         match socket.state {
             State::Connected(..) if socket.is_output_closed => Err(Errno::EPIPE),
             State::Connected(peer, target) if len > 0 || bytes.is_empty() => {
@@ -411,7 +412,8 @@ mod tests {
     /// Connects from host 0 to a port of host 1, which listens on port 1. Returns the sockets of both.
     fn connect(port: u16) -> (Network, SocketId, SocketId) {
         let mut network = Network::new(2, Random::from_seed(1));
-        let (listener, client) = (network.open(1), network.open(0));
+        let listener = network.open(1);
+        let client = network.open(0);
         network.socket(listener).local.set_port(1);
         network.socket(listener).state = State::Listening(VecDeque::new());
         network.connect(client, SocketAddrV4::new(address_of(1), port)).unwrap();

@@ -109,7 +109,8 @@ impl Process {
     /// Adds a thread, and returns its index.
     pub(super) fn add_thread(&mut self, tracee: Tracee) -> usize {
         let index = self.threads.last_key_value().map_or(0, |(last, _)| last + 1);
-        let (name, progress) = ("main".to_owned(), Progress::default());
+        let name = "main".to_owned();
+        let progress = Progress::default();
         self.threads.insert(
             index,
             Thread { tracee, name, request: None, progress, wait: None, ticket: None, streak: 0 },

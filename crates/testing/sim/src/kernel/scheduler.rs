@@ -33,7 +33,8 @@ impl Kernel {
             Ok(None) => drop(self.processes.insert(id, process)),
             Ok(Some(code)) => self.end(process, Exit::Code(code)),
             Err(error) => {
-                let (host, name) = (process.host, &process.thread(index).name);
+                let host = process.host;
+                let name = &process.thread(index).name;
                 return Err(io::Error::other(format!("thread {name} on host {host}: {error}")));
             }
         }
@@ -81,7 +82,8 @@ impl Kernel {
 
     /// Returns the exit code if the process exits.
     fn run_slice(&mut self, process: &mut Process, index: usize) -> io::Result<Option<i32>> {
-        let (host, thread) = (process.host, process.thread(index));
+        let host = process.host;
+        let thread = process.thread(index);
         let tracee = thread.tracee;
         if self.hosts[host].frozen.iter().any(|prefix| thread.name.starts_with(prefix)) {
             return Ok(None);
@@ -110,7 +112,8 @@ impl Kernel {
                 }
             }
             if std::mem::take(&mut needs_time) {
-                let (clock, now) = (self.hosts[host].clock, self.now());
+                let clock = self.hosts[host].clock;
+                let now = self.now();
                 process
                     .clocks
                     .fill(tracee, self.random.below(READINGS_MAX), |id| clock.read(id, now))?;

@@ -107,7 +107,8 @@ pub(super) fn spawn(program: &Path, arguments: &[&str]) -> io::Result<Tracee> {
 
 impl Pinned {
     pub(crate) fn to_current_cpu() -> io::Result<Pinned> {
-        let (before, mut current) = (sched_getaffinity(Pid::from_raw(0))?, CpuSet::new());
+        let before = sched_getaffinity(Pid::from_raw(0))?;
+        let mut current = CpuSet::new();
         current.set(sched_getcpu()?)?;
         sched_setaffinity(Pid::from_raw(0), &current)?;
         Ok(Pinned(before))

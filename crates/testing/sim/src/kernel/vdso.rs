@@ -48,7 +48,8 @@ impl ClockTable {
     /// stack:  argc | arguments... | 0 | environment... | 0 | (type, value)... | AT_NULL
     /// ```
     pub(super) fn install(tracee: Tracee) -> io::Result<ClockTable> {
-        let (mut address, mut table) = (tracee.stack_pointer()?, None);
+        let mut address = tracee.stack_pointer()?;
+        let mut table = None;
         let [count] = tracee.read_words(address)?;
         address += (count + 2) * 8;
         while let [variable @ (1..)] = tracee.read_words(address)? {

@@ -19,8 +19,9 @@ const COMMITTED: &str = "redis.call('del', KEYS[1]) redis.call('hset', KEYS[1], 
 /// Runs one random command. Errors such as WRONGTYPE are part of the test.
 fn random_command(server: &mut Server, random: &mut Random) {
     let mut key = || format!("{}:{}", ["in", "in", "out"][index(random, 3)], random.below(20));
-    let (key, other) = (key(), key());
-    let (db, other_db) = (random.below(DATABASES), random.below(DATABASES));
+    let [key, other] = [(); 2].map(|()| key());
+    let db = random.below(DATABASES);
+    let other_db = random.below(DATABASES);
     let label = ["red", "green", "7"][index(random, 3)];
     let line = match random.below(100) {
         0..20 => format!("toy.append {key} {label}"),
@@ -78,7 +79,8 @@ fn checked_index(server: &mut Server) -> BTreeSet<String> {
         let scanned = full_scan(server);
         let indexed: BTreeSet<String> =
             server.run("toy.postings").split_terminator(',').map(str::to_owned).collect();
-        let (extra, missing) = (&indexed - &scanned, &scanned - &indexed);
+        let extra = &indexed - &scanned;
+        let missing = &scanned - &indexed;
         let error = format!("port {}: the index has {extra:?} and lacks {missing:?}", server.port);
         if indexed == scanned { Ok(scanned) } else { Err(error) }
     })
@@ -88,15 +90,18 @@ fn checked_index(server: &mut Server) -> BTreeSet<String> {
 fn check_both(primary: &mut Server, replica: &mut Server) -> usize {
     replica.wait_for_info("master_link_status:up");
     eventually(|| {
-        let (expected, found) = (checked_index(primary), checked_index(replica));
+        let expected = checked_index(primary);
+        let found = checked_index(replica);
         if expected == found { Ok(found.len()) } else { Err(format!("{expected:?} {found:?}")) }
     })
 }
 
 #[test]
 fn the_index_equals_a_full_scan_on_a_primary_and_its_replica() {
-    let (mut primary, mut replica) = (Server::start(""), Server::start(""));
-    let (mut random, mut postings) = (Random::from_seed(39), 0);
+    let mut primary = Server::start("");
+    let mut replica = Server::start("");
+    let mut random = Random::from_seed(39);
+    let mut postings = 0;
     primary.check(&[("toy.create in:", "OK")]);
     // A full sync must replace both the keys and the definition.
     replica.check(&[("toy.create out:", "OK"), ("toy.append in:stale red", "3")]);
@@ -121,7 +126,8 @@ fn the_index_equals_a_full_scan_on_a_primary_and_its_replica() {
 fn the_index_follows_eviction() {
     let mut server = Server::start("maxmemory-policy allkeys-random\n");
     server.check(&[("toy.create in:", "OK")]);
-    let (before, padding) = (server.info("used_memory"), "x".repeat(20_000));
+    let before = server.info("used_memory");
+    let padding = "x".repeat(20_000);
     for number in 0..300 {
         server.run(&format!("hset in:{number} label red padding {padding}"));
     }

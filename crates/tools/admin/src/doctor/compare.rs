@@ -63,7 +63,8 @@ pub(crate) fn replicas(
         let outcomes =
             Topic::OF_REPLICA.into_iter().zip(outcomes(connector, topology, subject, depth));
         let checks = outcomes.map(|(topic, outcome)| {
-            let (node, primary) = (subject.replica.clone(), Some(subject.primary.clone()));
+            let node = subject.replica.clone();
+            let primary = Some(subject.primary.clone());
             Check { topic, node, primary, outcome }
         });
         checks.collect::<Vec<_>>()
@@ -85,7 +86,8 @@ fn subjects(topology: &Topology, depth: Depth) -> Vec<Subject> {
     let known = |at: HostPort| topology.server(&at).map_or(at, |server| server.at().clone());
     for server in &topology.servers {
         let Some(source) = server.standby_source() else { continue };
-        let (primary, replica) = (known(source), server.at().clone());
+        let primary = known(source);
+        let replica = server.at().clone();
         let is_linked = server.number("standby_link_up") == 1;
         subjects.push(Subject { primary, replica, is_linked, is_cross_region: true });
     }

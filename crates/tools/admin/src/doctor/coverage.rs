@@ -46,7 +46,8 @@ pub(crate) fn text(topology: &Topology) -> String {
         (0, 0) => Ok(()),
         (servers, 0) => writeln!(out, "checked the status of {}", counted(servers, "server")),
         (servers, sentinels) => {
-            let (servers, sentinels) = (counted(servers, "server"), counted(sentinels, "sentinel"));
+            let servers = counted(servers, "server");
+            let sentinels = counted(sentinels, "sentinel");
             writeln!(out, "checked the status of {servers} and {sentinels}")
         }
     };

@@ -129,8 +129,8 @@ impl JsonCheck {
             Outcome::Failed(problem) => ("failed", problem.evidence().join("; ")),
             Outcome::Skipped(reason) => ("skipped", reason.clone()),
         };
-        let (node, primary) =
-            (check.node.to_string(), check.primary.as_ref().map(ToString::to_string));
+        let node = check.node.to_string();
+        let primary = check.primary.as_ref().map(ToString::to_string);
         JsonCheck { check: check.topic.name(), node, primary, result, detail }
     }
 }

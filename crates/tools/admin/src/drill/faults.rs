@@ -22,7 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Sends FAILOVER. Like the other faults, returns the number of stale reads, which is always 0 here.
 pub(crate) fn switch_over(connector: &ConnectionConfig, group: &Group) -> Result<u64, String> {
     let term = || Status::query(connector, &group.primary).map(|status| status.map(|it| it.term));
-    let (before, started) = (term()?, clock::monotonic());
+    let before = term()?;
+    let started = clock::monotonic();
     connector.query(&group.primary, &["FAILOVER"])?;
     // A lossless primary may still acknowledge writes after it has replied, and closes connections when it steps down.
     while before.is_some() && !term().is_ok_and(|term| term != before) {

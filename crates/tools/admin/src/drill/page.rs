@@ -54,7 +54,8 @@ pub(crate) fn html(report: &Report) -> String {
 
 /// Formats the time of day in UTC.
 fn time(unix_s: u64) -> String {
-    let (hours, minutes) = (unix_s / 3600 % 24, unix_s / 60 % 60);
+    let hours = unix_s / 3600 % 24;
+    let minutes = unix_s / 60 % 60;
     format!("{hours:02}:{minutes:02}:{:02}", unix_s % 60)
 }
 

@@ -38,7 +38,8 @@ impl Regions {
 
     /// Switches over while a writer uses the shard with the index `number`, modulo the number of shards.
     pub(super) fn round(&mut self, number: usize) -> Result<Round, String> {
-        let (new, old) = (Region::survey(&self.passive)?, Region::survey(&self.active)?);
+        let new = Region::survey(&self.passive)?;
+        let old = Region::survey(&self.active)?;
         let mut sources = old.primaries();
         sources.retain(|server| server.report.shards.is_empty() || !server.report.slots.is_empty());
         let from = number.checked_rem(sources.len()).map(|index| sources[index]);
@@ -47,7 +48,8 @@ impl Regions {
         let to = to.ok_or_else(|| format!("no shard has synced with {}", from.address))?;
         let slots = (!from.report.shards.is_empty()).then(|| from.report.slots.iter().collect());
         let group = Group { primary: to.address.clone(), replicas: vec![from.address.clone()] };
-        let (config, target) = (self.passive.config.clone(), Target { group, slots });
+        let config = self.passive.config.clone();
+        let target = Target { group, slots };
         let writer = Writer::start(&config, &target);
         let round = self.measure(&config, &target.group, &writer);
         writer.finish(&config, &target.group);
@@ -63,12 +65,14 @@ impl Regions {
         writer.wait_for_more()?;
         thread::sleep(SETTLE_TIME);
         let syncs = group::full_syncs(pair, config);
-        let (began, began_unix) = (clock::monotonic(), clock::unix());
+        let began = clock::monotonic();
+        let began_unix = clock::unix();
         writer.mark();
         switch_over(&self.passive, Some(&self.active), CATCH_UP_MAX, &mut drop)?;
         std::mem::swap(&mut self.passive, &mut self.active);
         writer.wait_for_more()?;
-        let (recovery_ms, since) = (clock::monotonic().since(began).0, writer.since_mark());
+        let recovery_ms = clock::monotonic().since(began).0;
+        let since = writer.since_mark();
         Ok(Round {
             fault: Fault::Region,
             began: began_unix,

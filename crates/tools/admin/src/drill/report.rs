@@ -110,7 +110,8 @@ impl Report {
             full_syncs: round.full_syncs,
         });
         let (without_writes_p50_ms, without_writes_max_ms) = self.gaps();
-        let (faults, lost) = (rows.collect(), self.sum(|round| round.lost));
+        let faults = rows.collect();
+        let lost = self.sum(|round| round.lost);
         let report = JsonReport { faults, without_writes_p50_ms, without_writes_max_ms, lost };
         serde_json::to_string(&report).expect("the report has no maps") + "\n"
     }

@@ -70,12 +70,14 @@ pub(crate) struct Writer {
 impl Writer {
     /// Starts writing to whichever node of `target` is the primary.
     pub(crate) fn start(connector: &ConnectionConfig, target: &Target) -> Writer {
-        let (key, nodes) = (unique_key(target.slots.as_ref()), target.group.nodes());
+        let key = unique_key(target.slots.as_ref());
+        let nodes = target.group.nodes();
         let tally = Tally { last: clock::monotonic(), ..Tally::default() };
         let tally = Mutex::new(Rank::Leaf, tally);
         let shared = Arc::new(Shared { tally, stops: AtomicBool::new(false) });
-        let (thread_shared, connector, counter) =
-            (Arc::clone(&shared), connector.clone(), key.clone());
+        let thread_shared = Arc::clone(&shared);
+        let connector = connector.clone();
+        let counter = key.clone();
         let thread = require(spawn("drill-writer", OnPanic::ExitProcess, move || {
             write(&thread_shared, &connector, &nodes, &counter);
         }));
@@ -99,7 +101,8 @@ impl Writer {
 
     /// Waits until 2 more writes are acknowledged.
     pub(crate) fn wait_for_more(&self) -> Result<(), String> {
-        let (before, began) = (self.since_mark().acknowledged, clock::monotonic());
+        let before = self.since_mark().acknowledged;
+        let began = clock::monotonic();
         while self.since_mark().acknowledged < before + 2 {
             if clock::monotonic().since(began).0 > OUTAGE_MAX_MS {
                 let seconds = OUTAGE_MAX_MS / 1000;

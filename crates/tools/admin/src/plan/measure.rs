@@ -49,7 +49,8 @@ pub(crate) fn snapshot(path: &Path) -> Result<Load, String> {
     let file = File::open(path).map_err(|error| cannot(&error))?;
     let mut loader = Loader::new(BufReader::with_capacity(READ_BYTES, file))
         .keep_modules(bundle::registry().module_policy());
-    let (mut load, settings) = (Load::default(), Settings::new());
+    let mut load = Load::default();
+    let settings = Settings::new();
     while let Some(item) = loader.next_item().map_err(|error| cannot(&error))? {
         if let Item::Key(key) = item
             && let Some((bytes, offloadable)) = key_bytes(&key.key, key.value, &settings)
@@ -162,7 +163,8 @@ fn load(((began, before), (ended, after)): (Sample, Sample)) -> Load {
     let databases = after.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
     let keys = databases.filter_map(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
     let in_memory = now("used_memory").saturating_sub(overhead.into_iter().map(now).sum());
-    let (data, keys) = (in_memory + now("tier_live_bytes"), keys.sum::<u64>());
+    let data = in_memory + now("tier_live_bytes");
+    let keys = keys.sum::<u64>();
     // INFO has no sizes of individual values, so all keys count as average ones.
     let value_bytes = data.saturating_sub(keys * COLD_KEY_BYTES);
     let is_eligible = value_bytes / keys.max(1) >= Settings::new().tier_min_size.count();

@@ -27,7 +27,8 @@ pub(crate) fn replicate(
     discards: bool,
     print: &mut dyn FnMut(String),
 ) -> Result<(), String> {
-    let (mut passive, active) = (Region::survey(target)?, Region::survey(source)?);
+    let mut passive = Region::survey(target)?;
+    let active = Region::survey(source)?;
     for region in [&passive, &active] {
         region.check_primaries()?;
         region.warn(print);
@@ -133,7 +134,8 @@ pub(super) fn promote(
     is_forced: bool,
     print: &mut dyn FnMut(String),
 ) -> Result<(), String> {
-    let (mut region, began) = (Region::survey(endpoint)?, clock::monotonic());
+    let mut region = Region::survey(endpoint)?;
+    let began = clock::monotonic();
     while let Err(failure) = region.check_primaries() {
         if is_forced && !region.primaries().is_empty() {
             print(format!("warning: {failure}"));
@@ -206,7 +208,8 @@ fn check_has_data(region: &Region) -> Result<(), String> {
 
 /// Describes the writes that a promotion of `server` may lose.
 fn loss(server: &Server) -> String {
-    let (address, link) = (&server.address, &server.report.link);
+    let address = &server.address;
+    let link = &server.report.link;
     let Some(lag) = link.lag else {
         return format!(
             "{address}: the lag is unknown; this server has not synced since it started or became \

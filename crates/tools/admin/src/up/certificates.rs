@@ -83,7 +83,8 @@ impl Certificates {
     fn authority(&self, group: &str) -> Result<Authority, String> {
         // This name is the subject of existing CA certificates, so it must not change.
         let name = format!("authority of {group}");
-        let (certificate, key) = (self.path("ca.crt"), self.path("ca.key"));
+        let certificate = self.path("ca.crt");
+        let key = self.path("ca.key");
         if certificate.exists() && key.exists() {
             let read = |path: &Path| {
                 fs::read_to_string(path).map_err(|error| cannot("read", path, &error))
@@ -112,7 +113,8 @@ impl Certificates {
     /// # Errors
     /// Returns an error if the certificate files cannot be loaded.
     pub(super) fn connector(&self) -> Result<Connector, String> {
-        let (certificate, key) = (self.path("client.crt"), self.path("client.key"));
+        let certificate = self.path("client.crt");
+        let key = self.path("client.key");
         let rules = ClientTlsOptions {
             pair: Some(Pair { certificate, key, password: Vec::new() }),
             authorities: Some(Authorities { file: Some(self.path("ca.crt")), directory: None }),

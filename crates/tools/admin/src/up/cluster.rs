@@ -137,8 +137,10 @@ fn assign_slots(options: &Options, group: &Group) -> Result<(), String> {
 
 fn watch(group: &Group, processes: &mut ProcessSet<'_>, screen: &mut Screen, stop: &AtomicBool) {
     let nodes = &group.nodes;
-    let (mut known, mut is_ready) = (View::default(), false);
-    let (mut slots_read, mut info_read) = (Millis(0), Millis(0));
+    let mut known = View::default();
+    let mut is_ready = false;
+    let mut slots_read = Millis(0);
+    let mut info_read = Millis(0);
     let mut observers: Vec<Observer> = nodes.iter().map(|_| Observer::default()).collect();
     let mut views = vec![NodeView::default(); nodes.len()];
     let mut rejections = Rejections::new(nodes.len());

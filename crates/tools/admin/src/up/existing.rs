@@ -34,7 +34,8 @@ impl ExistingNodes {
             && let Some(name) = first.group_name()
             && let Some(group) = first.group(&name)?
         {
-            let (host, port) = (first.host(), first.sentinel_port().saturating_sub(*index));
+            let host = first.host();
+            let port = first.sentinel_port().saturating_sub(*index);
             // Count sentinels, not replicas: a replica may have been attached externally, without a sentinel.
             let others = group.sentinels.iter().map(|(address, _)| address);
             let own =

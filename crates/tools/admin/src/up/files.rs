@@ -217,7 +217,8 @@ impl NodeFiles {
     ) -> Result<(), String> {
         let path = self.directory.join(CONFIG);
         let cannot = |error: io::Error| cannot("write", &path, &error);
-        let (configured, remembered) = (self.configured()?, self.remembered()?);
+        let configured = self.configured()?;
+        let remembered = self.remembered()?;
         let old_file = self.sentinel_file();
         enter(&self.directory)?;
         if is_portable {
@@ -464,11 +465,13 @@ fn add_group_directives(
         add(&["replicaof", &primary.host, &primary.port.to_string()]);
     }
     add(&["sentinel-port", &sentinel_port.to_string()]);
-    let (server, sentinel) = (plan.passwords.0.as_str(), plan.passwords.1.as_str());
+    let server = plan.passwords.0.as_str();
+    let sentinel = plan.passwords.1.as_str();
     if !sentinel.is_empty() {
         add(&["sentinel-requirepass", sentinel]);
     }
-    let (at, quorum) = (primary.port.to_string(), plan.quorum().to_string());
+    let at = primary.port.to_string();
+    let quorum = plan.quorum().to_string();
     add(&["sentinel", "monitor", name, &primary.host, &at, &quorum]);
     let times = [
         ("down-after-milliseconds", down_after.unwrap_or(DOWN_AFTER_MS)),

@@ -143,9 +143,11 @@ pub(super) fn prepare(options: &Options) -> Result<(Group, Vec<Option<Process>>)
         shared::write(&dir, shared.as_ref())?;
     }
     let known = old.first().map(|first| first.group(&plan.name)).transpose()?.flatten();
-    let (mut nodes, mut left_behind) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut left_behind = Vec::new();
     for member in members {
-        let (directory, index) = (dir.join(format!("node-{member}")), usize::from(member));
+        let directory = dir.join(format!("node-{member}"));
+        let index = usize::from(member);
         let process = running[index].take();
         match old.get(member) {
             Some(files) if process.is_none() => {

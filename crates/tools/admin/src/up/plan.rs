@@ -259,7 +259,8 @@ fn ports(options: &Options, old: &ExistingNodes) -> Result<Vec<(u16, u16)>, Stri
     if nodes < old.count {
         return Err(format!("the group has {} nodes; --nodes cannot remove any", old.count));
     }
-    let (mut servers, mut sentinels) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut sentinels = Vec::new();
     for index in 0..nodes {
         let defaults = || (PORT + index, SENTINEL_PORT + index);
         let (server, sentinel) = old.ports(index).unwrap_or_else(defaults);
@@ -288,7 +289,8 @@ fn cluster_size(options: &Options) -> u16 {
 }
 
 fn new_cluster_ports(options: &Options) -> Result<Vec<(u16, u16)>, String> {
-    let (first, count) = (options.port.unwrap_or(CLUSTER_PORT), cluster_size(options));
+    let first = options.port.unwrap_or(CLUSTER_PORT);
+    let count = cluster_size(options);
     if !(1..=NODES_MAX).contains(&count) {
         return Err(format!("--shards and --replicas must result in 1 to {NODES_MAX} nodes"));
     }

@@ -75,7 +75,8 @@ impl<'a> ProcessSet<'a> {
                 Some(process) => (process, "is still running"),
                 None => (self.spawn(index)?, "starts"),
             };
-            let (server, id) = (&self.nodes[index].server, process.id());
+            let server = &self.nodes[index].server;
+            let id = process.id();
             screen.log(&[format!("node-{index} {how} on {server} (process {id})")]);
             self.members.push(ManagedProcess {
                 process: Some(process),
@@ -221,7 +222,8 @@ impl<'a> ProcessSet<'a> {
         for &index in nodes {
             let node = self.members.get_mut(index);
             let Some(mut process) = node.and_then(|node| node.process.take()) else { continue };
-            let (mut last_response, mut is_reported) = (base::clock::monotonic(), false);
+            let mut last_response = base::clock::monotonic();
+            let mut is_reported = false;
             while process.exit_status().is_none() {
                 let now = base::clock::monotonic();
                 let elapsed = now.since(last_response);

@@ -59,7 +59,8 @@ pub(super) fn run(options: &Options, count: u16) -> Result<(), String> {
     // Reading the files of a node changes the working directory.
     let absolute =
         |path: &PathBuf| std::path::absolute(path).map_err(|error| cannot("find", path, &error));
-    let (dir, conf) = (absolute(&options.dir)?, options.conf.as_ref().map(absolute).transpose()?);
+    let dir = absolute(&options.dir)?;
+    let conf = options.conf.as_ref().map(absolute).transpose()?;
     let mut options = Options { dir, conf, ..options.clone() };
     let is_active_active = check_directory(&options, count)?;
     prepare_tls(&mut options, count)?;
@@ -69,7 +70,8 @@ pub(super) fn run(options: &Options, count: u16) -> Result<(), String> {
         options.placement.get_or_insert_with(|| first.initial_rules());
     }
     let options = &options;
-    let (stop, (sender, lines)) = (super::supervise::stop_signal()?, channel());
+    let stop = super::supervise::stop_signal()?;
+    let (sender, lines) = channel();
     let mut regions = Vec::new();
     for index in 0..count {
         let config = if is_active_active {
@@ -100,7 +102,8 @@ pub(super) fn run(options: &Options, count: u16) -> Result<(), String> {
 
 /// Checks the options against the directory, and returns whether all regions accept writes.
 fn check_directory(options: &Options, count: u16) -> Result<bool, String> {
-    let (dir, first) = (options.dir.display(), options.dir.join(name(0)));
+    let dir = options.dir.display();
+    let first = options.dir.join(name(0));
     if options.dir.join(shared::NAME).exists() {
         return Err(format!(
             "{dir} contains a single region: omit --regions, or choose another --dir"
@@ -170,7 +173,8 @@ fn host(options: &Options) -> Result<String, String> {
 
 /// Writes the settings of an active-active region, and returns their path. They include `--conf` of the last run.
 fn write_peers(options: &Options, index: u16, count: u16) -> Result<PathBuf, String> {
-    let (path, host) = (options.dir.join(format!("{}.conf", name(index))), host(options)?);
+    let path = options.dir.join(format!("{}.conf", name(index)));
+    let host = host(options)?;
     let previous = options.dir.join(name(index)).join(shared::NAME);
     let base = options.conf.clone().or_else(|| previous.exists().then_some(previous));
     let directives = base.map(|base| load(&base)).transpose()?.map(|loaded| loaded.directives);
@@ -207,7 +211,8 @@ fn start(
     config: Option<&Path>,
     sender: Sender<(usize, String)>,
 ) -> Result<Supervisor, String> {
-    let (name, dir) = (name(index), options.dir.join(name(index)));
+    let name = name(index);
+    let dir = options.dir.join(&name);
     let failed = |error: std::io::Error| format!("cannot start {name}: {}", base::reason(&error));
     let is_new_group = !options.cluster && stored_port(&dir).is_none();
     let sentinel_port = options.sentinel_port.or(is_new_group.then_some(SENTINEL_PORT));
@@ -269,7 +274,8 @@ fn relay(
             } else {
                 ""
             };
-            let (name, dir) = (&region.name, region.dir.display());
+            let name = &region.name;
+            let dir = region.dir.display();
             screen.log(&[format!(
                 "{name} has exited; restart it with: redoubt up{flag} --dir {dir}"
             )]);
@@ -284,9 +290,11 @@ fn connect(
     is_active_active: bool,
     screen: &mut Screen,
 ) -> Result<(), String> {
-    let (mut endpoints, mut tls_options) = (Vec::new(), String::new());
+    let mut endpoints = Vec::new();
+    let mut tls_options = String::new();
     for region in regions {
-        let (node, mut login) = (first_node(&region.dir)?, Login::default());
+        let node = first_node(&region.dir)?;
+        let mut login = Login::default();
         let settings = node.settings();
         login.set_value("--password", &settings.masterauth.string());
         if !settings.masteruser.is_empty() {
@@ -316,7 +324,9 @@ fn connect(
         active.rev().max_by_key(|(_, (_, state))| state.generation).map(|(index, _)| index);
     let mut lines = Vec::new();
     for (index, (region, (endpoint, state))) in regions.iter().zip(&endpoints).enumerate() {
-        let (name, address, id) = (&region.name, &endpoint.addresses[0], region.child.id());
+        let name = &region.name;
+        let address = &endpoint.addresses[0];
+        let id = region.child.id();
         // A region that has a state file was connected earlier, and may have been detached on purpose.
         let is_new = !region.dir.join("node-0/redoubt.region").exists() && !state.is_regional();
         let source = active.filter(|&active| active != index && is_new && !is_active_active);

@@ -56,7 +56,8 @@ pub(super) fn run(options: &Options) -> Result<(), String> {
     let tls = is_encrypted.then(|| Certificates::of(&dir).connector()).transpose()?;
     let nodes = existing.iter().map(|(_, files)| Node::of(files, tls.as_ref()));
     let nodes = nodes.collect::<Result<Vec<Node>, String>>()?;
-    let (is_cluster, mut screen) = (existing.is_cluster(), Screen::default());
+    let is_cluster = existing.is_cluster();
+    let mut screen = Screen::default();
     observe::check_access(&nodes.iter().map(observe::server).collect::<Vec<_>>())?;
     let mut views = wait_until_healthy(&nodes, is_cluster)?;
     if is_cluster {

@@ -125,7 +125,8 @@ impl SharedConfig {
 /// Returns the directive and the name in a `user` or `role` line.
 fn acl_subject(line: &str) -> Option<String> {
     let mut words = line.split_whitespace();
-    let (directive, name) = (words.next()?.to_ascii_lowercase(), words.next()?);
+    let directive = words.next()?.to_ascii_lowercase();
+    let name = words.next()?;
     matches!(directive.as_str(), "user" | "role").then(|| format!("{directive} {name}"))
 }
 

@@ -129,7 +129,8 @@ impl GroupTracker {
             return;
         };
         let back = *loss.back.get_or_insert(now);
-        let (loss, took) = (*loss, back.since(loss.since));
+        let loss = *loss;
+        let took = back.since(loss.since);
         if loss.node != index {
             let took = now.since(loss.since);
             lines.push(format!(

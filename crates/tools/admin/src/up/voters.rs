@@ -145,7 +145,8 @@ fn join_shard(node: &Node, primary: &Node) -> Result<bool, String> {
     if known.iter().any(|it| it.id == target.id) {
         return call(node, &["CLUSTER", "REPLICATE", &target.id]).map(|_| true);
     }
-    let (port, bus_port) = (target.port.to_string(), target.bus_port.to_string());
+    let port = target.port.to_string();
+    let bus_port = target.bus_port.to_string();
     call(node, &["CLUSTER", "MEET", &target.host, &port, &bus_port]).map(|_| false)
 }
 

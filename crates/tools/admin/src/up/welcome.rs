@@ -49,7 +49,9 @@ pub(super) fn cli_options(group: &Group) -> Vec<Vec<String>> {
 }
 
 fn show(group: &Group, node: &Node, heading: String, clients: [String; 3], screen: &mut Screen) {
-    let (mut lines, mut examples, page) = (vec![heading], Vec::from(clients), page(node));
+    let mut lines = vec![heading];
+    let mut examples = Vec::from(clients);
+    let page = page(node);
     if let (Address::Tcp(server), port @ 1..) = (&node.server, node.endpoint_port) {
         lines.push(format!(
             "  endpoint  {}, for clients without cluster support",
@@ -121,7 +123,8 @@ fn text_if(holds: bool, text: &str) -> &str {
 
 /// Returns the credentials of a server as arguments for redis-py, ioredis and go-redis.
 fn credentials(node: &Node) -> [String; 3] {
-    let (user, password) = (!node.user.is_empty(), !node.passwords.0.is_empty());
+    let user = !node.user.is_empty();
+    let password = !node.passwords.0.is_empty();
     [
         (", username=USER", ", password=PASSWORD"),
         (", username: USER", ", password: PASSWORD"),
@@ -140,7 +143,8 @@ fn group_examples(group: &Group, node: &Node) -> [String; 3] {
         });
         sentinels.collect::<Vec<_>>().join(", ")
     };
-    let (is_encrypted, has_password) = (node.tls.is_some(), !node.passwords.1.is_empty());
+    let is_encrypted = node.tls.is_some();
+    let has_password = !node.passwords.1.is_empty();
     let of_sentinel = match (is_encrypted, has_password) {
         (false, false) => "",
         (false, true) => ", sentinel_kwargs={'password': PASSWORD}",
@@ -170,7 +174,9 @@ fn group_examples(group: &Group, node: &Node) -> [String; 3] {
 }
 
 fn cluster_examples(node: &Node, address: &HostPort) -> [String; 3] {
-    let (host, port, is_encrypted) = (&address.host, address.port, node.tls.is_some());
+    let host = &address.host;
+    let port = address.port;
+    let is_encrypted = node.tls.is_some();
     let [python, javascript, go] = credentials(node);
     let javascript = javascript + text_if(is_encrypted, ", tls");
     let javascript = javascript.strip_prefix(',');

@@ -65,7 +65,8 @@ mod tests {
             ("5", "5", Ok("cluster_my_epoch:1\ncmdstat_cluster|setslot:calls=1"), 2),
             ("5", "5", Err("NOPERM"), 2),
         ] {
-            let (reads, listed) = (Cell::new(0), member::myself(&line(listed)).unwrap());
+            let reads = Cell::new(0);
+            let listed = member::myself(&line(listed)).unwrap();
             let mut last = None;
             for info in [Ok("cluster_my_epoch:1"), info] {
                 let query = |request: &[&str]| {

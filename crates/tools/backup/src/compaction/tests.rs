@@ -105,7 +105,8 @@ fn overlapping_gaps_become_one_object() {
 
 /// The highest and the final number of segments in a day with one segment of `bytes` every 500 ms.
 fn simulate_day(bytes: u64) -> (usize, usize) {
-    let (mut segments, mut highest) = (Vec::new(), 0);
+    let mut segments = Vec::new();
+    let mut highest = 0;
     for step in 0..DAY.0 / 500 {
         let now = Millis(step * 500);
         segments.push(Segment::new(Offset(step * bytes), Offset((step + 1) * bytes), now));

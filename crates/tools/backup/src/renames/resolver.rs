@@ -33,7 +33,8 @@ pub(crate) struct Resolver {
 impl Resolver {
     /// Creates a resolver that also returns the renames from the command line.
     pub(crate) fn new(declared: Renames) -> Resolver {
-        let (seen, pending) = (BTreeSet::new(), Vec::new());
+        let seen = BTreeSet::new();
+        let pending = Vec::new();
         Resolver { server: None, seen, pending, unsaved: declared, retry_at: Millis(0) }
     }
 

@@ -56,7 +56,8 @@ impl DryRun {
             self.indexes.extend(indexes::names(scratch)?);
         }
         servers.scan(scratch, part, |servers, _, mut keys| {
-            let (db, mut text) = (servers.db, String::new());
+            let db = servers.db;
+            let mut text = String::new();
             keys.retain(|key| self.is_new(db, key));
             servers.retry_moved(keys, |servers, keys| {
                 servers.check_existence(keys, |key, exists| {

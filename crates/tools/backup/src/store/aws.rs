@@ -79,7 +79,9 @@ pub(super) async fn builder(allow_http: String) -> io::Result<AmazonS3Builder> {
 
 #[allow(clippy::default_trait_access, reason = "the types belong to internal crates of the SDK")]
 async fn profiles() -> io::Result<ProfileSet> {
-    let (files, environment, paths) = (Default::default(), Default::default(), Default::default());
+    let files = Default::default();
+    let environment = Default::default();
+    let paths = Default::default();
     let loaded = aws_config::profile::load(&files, &environment, &paths, None).await;
     let profiles = loaded
         .map_err(|error| io::Error::other(format!("invalid AWS profile: {}", describe(&error))))?;

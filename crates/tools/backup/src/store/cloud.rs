@@ -170,7 +170,8 @@ impl Backend for Cloud {
         let store = Arc::clone(&self.clients().usual);
         // Each range is a task, so that it is downloaded while the caller processes the previous one.
         let download = move |start: u64| {
-            let (store, path) = (Arc::clone(&store), path.clone());
+            let store = Arc::clone(&store);
+            let path = path.clone();
             let range = start..size.min(start + PART_BYTES as u64);
             tokio::spawn(async move { store.get_range(&path, range).await.map(Vec::from) })
         };

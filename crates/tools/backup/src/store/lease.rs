@@ -77,7 +77,8 @@ impl ObjectLease {
     ) -> io::Result<ObjectLease> {
         let holder = Holder::new(cloud, path);
         holder.take_over(holder.wait_for_expiry(period)?.as_ref())?;
-        let (successor, (release, released)) = (Arc::new(OnceLock::new()), mpsc::channel());
+        let successor = Arc::new(OnceLock::new());
+        let (release, released) = mpsc::channel();
         let found = Arc::clone(&successor);
         let thread = base::thread::spawn("lease", OnPanic::ExitProcess, move || {
             loop {
@@ -279,7 +280,8 @@ mod tests {
         let put = |text: String| holder.cloud.put(&holder.path, &text.into(), &PutMode::Overwrite);
         put("id other\n".to_owned())?;
         let expired = holder.read()?;
-        let (pid, namespace) = (process::id(), pid_namespace().unwrap());
+        let pid = process::id();
+        let namespace = pid_namespace().unwrap();
         put(format!("id other\npid {pid}\nnamespace {namespace}\nstarted {started}\n"))?;
         holder.take_over(expired.as_ref()).map(|()| holder)
     }

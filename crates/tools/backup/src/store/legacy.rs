@@ -55,9 +55,11 @@ impl LegacyKey {
         let mut id = [0; SALT_BYTES];
         input.read_exact(&mut id)?;
         let (salt, secret) = self.0.split_at(SALT_BYTES);
-        let (master, info) = (Salt::new(HKDF_SHA256, salt).extract(secret), [&id[..]]);
+        let master = Salt::new(HKDF_SHA256, salt).extract(secret);
+        let info = [&id[..]];
         let key = master.expand(&info, &CHACHA20_POLY1305).map_err(|_| damaged())?;
-        let (key, ahead) = (LessSafeKey::new(UnboundKey::from(key)), read_chunk(&mut input)?);
+        let key = LessSafeKey::new(UnboundKey::from(key));
+        let ahead = read_chunk(&mut input)?;
         Ok(Reader { input, key, number: 0, ahead, current: Cursor::default(), is_last: false })
     }
 }

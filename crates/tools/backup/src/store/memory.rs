@@ -46,7 +46,8 @@ impl Memory {
 impl Backend for Memory {
     fn list(&self, directory: &str) -> io::Result<Listing> {
         let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
-        let (mut directories, mut objects) = (BTreeSet::new(), Vec::new());
+        let mut directories = BTreeSet::new();
+        let mut objects = Vec::new();
         for name in self.0.lock().objects.keys().filter_map(|name| name.strip_prefix(&prefix)) {
             match name.split_once('/') {
                 Some((child, _)) => drop(directories.insert(child.to_owned())),

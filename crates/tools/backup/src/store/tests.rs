@@ -80,7 +80,8 @@ struct Keyed {
 impl Keyed {
     fn new() -> Keyed {
         let directory = tempfile::tempdir().unwrap();
-        let (store, key_file) = (directory.path().join("store"), directory.path().join("key"));
+        let store = directory.path().join("store");
+        let key_file = directory.path().join("key");
         Keyed { directory, store, key_file }
     }
 
@@ -101,8 +102,9 @@ fn only_the_current_secret_opens_an_encrypted_store() {
     let identity = encryption::new_identity().to_string();
     let identity =
         format!("# a comment\r\n{}\r\n", age::secrecy::ExposeSecret::expose_secret(&identity));
-    let (first, second, third) =
-        (&b"\xff\xfe binary"[..], identity.as_bytes(), &b"passphrase\n"[..]);
+    let first = &b"\xff\xfe binary"[..];
+    let second = identity.as_bytes();
+    let third = &b"passphrase\n"[..];
     keyed.with(Some(first)).open().map(drop).unwrap();
     assert!(!keyed.directory.path().join("store").exists(), "reading creates nothing");
     let (store, lease) = keyed.with(Some(first)).open_exclusive().unwrap();
@@ -151,7 +153,8 @@ fn a_lease_excludes_others_until_it_is_released() {
 
 #[test]
 fn a_lease_that_another_host_does_not_renew_is_taken_over_and_a_successor_is_noticed() {
-    let (cloud, period) = (cloud(), Duration::from_millis(5));
+    let cloud = cloud();
+    let period = Duration::from_millis(5);
     let store = Store::new(Arc::new(cloud.clone()));
     let record = format!(
         "id other\nhost far\npid 7\nnamespace x\nstarted 1\ntime {}\n",

@@ -72,7 +72,8 @@ impl NewObject {
     pub(super) fn new(cloud: Cloud, path: Path, size_hint: Option<u64>) -> NewObject {
         let known_bytes = cloud.underestimated_bytes.load(Ordering::Relaxed);
         let sizes = PartSizes::new(size_hint.unwrap_or(UNKNOWN_BYTES).max(2 * known_bytes));
-        let (buffer, in_flight) = (PutPayloadMut::new(), JoinSet::new());
+        let buffer = PutPayloadMut::new();
+        let in_flight = JoinSet::new();
         NewObject { path, sizes, buffer, multipart: None, in_flight, cloud }
     }
 

@@ -82,7 +82,8 @@ fn batches(
 ) -> Result<Vec<Batch>, CliError> {
     let counts = cluster[from].count_keys(slots);
     let counts = counts.map_err(|node_error| manager.node_failed(&cluster[from], &node_error))?;
-    let (mut batches, mut keys): (Vec<Batch>, i64) = (Vec::new(), 0);
+    let mut batches: Vec<Batch> = Vec::new();
+    let mut keys: i64 = 0;
     for (&slot, count) in slots.iter().zip(counts) {
         keys += count;
         match batches.last_mut() {

@@ -28,7 +28,8 @@ pub(super) fn summary(manager: &mut Manager, cluster: &mut Cluster) -> Result<()
         let node = &cluster[node_index];
         let keys = keys.map_err(|node_error| manager.node_failed(node, &node_error))?;
         let id = node.member.id.get(..ID_SHOWN).unwrap_or(&node.member.id);
-        let (slots, replicas) = (node.member.slots.len(), node.replicas);
+        let slots = node.member.slots.len();
+        let replicas = node.replicas;
         let line =
             format!("{node} ({id}...) -> {keys} keys | {slots} slots | {replicas} slaves.\n");
         manager.print(line)?;
@@ -53,8 +54,8 @@ pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), CliEr
         if cluster[*node_index].is_replica() { !flags.only_primaries } else { !flags.only_replicas }
     };
     let selected: Vec<_> = cluster.indexes().filter(is_selected).collect();
-    let (progress, requests) =
-        (Progress::counter("Calling nodes", selected.len()), [command.to_vec()]);
+    let progress = Progress::counter("Calling nodes", selected.len());
+    let requests = [command.to_vec()];
     let replies = cluster.each(selected, |_, node| progress.count(node.query_all(&requests)));
     drop(progress);
     for (node_index, replies) in replies {
@@ -82,7 +83,8 @@ pub(super) fn set_timeout(manager: &mut Manager, words: &[Vec<u8>]) -> Result<()
     }
     let mut cluster = Cluster::find(manager, &host, port)?;
     manager.log(LogLevel::Step, ">>> Reconfiguring node timeout in every cluster node...")?;
-    let (mut set, mut node_failed) = (0, 0);
+    let mut set = 0;
+    let mut node_failed = 0;
     let results = cluster.each(cluster.indexes(), |_, node| {
         node.query(&["CONFIG", "SET", "cluster-node-timeout", &timeout])?;
         node.query(&["CONFIG", "REWRITE"])

@@ -59,7 +59,8 @@ fn connect(dialer: &Arc<Dialer>, addresses: &[Vec<u8>]) -> Result<Vec<Node>, Fai
 fn plan(manager: &mut Manager, cluster: &Cluster) -> Result<Plan, CliError> {
     let hosts: Vec<String> = cluster.iter().map(|node| node.host().to_owned()).collect();
     let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-    let (count, replicas) = (hosts.len(), manager.flags.replicas);
+    let count = hosts.len();
+    let replicas = manager.flags.replicas;
     let Some(mut plan) = placement::plan(&hosts, replicas) else {
         return Err(manager.fail(format!(
             "*** ERROR: Invalid configuration for cluster creation.\n*** Redis Cluster requires at least 3 master \
@@ -78,7 +79,8 @@ fn plan(manager: &mut Manager, cluster: &Cluster) -> Result<Plan, CliError> {
         if index == planned {
             manager.print("Adding extra replicas...\n")?;
         }
-        let (replica, primary) = (&cluster[*replica], &cluster[*primary]);
+        let replica = &cluster[*replica];
+        let primary = &cluster[*primary];
         manager.print(format!("Adding replica {replica} to {primary}\n"))?;
     }
     if plan.anti_affinity(&hosts) != AntiAffinity::Perfect {
@@ -109,7 +111,8 @@ fn show(manager: &mut Manager, cluster: &mut Cluster, plan: &Plan) -> Result<(),
         let text = match plan.replicas.iter().find(|(replica, _)| *replica == node_index) {
             None => node.description(""),
             Some((_, primary)) => {
-                let (id, primary) = (&node.member.id, &cluster[*primary].member.id);
+                let id = &node.member.id;
+                let primary = &cluster[*primary].member.id;
                 format!("S: {id} {node}\n   replicates {primary}")
             }
         };
@@ -133,7 +136,8 @@ fn apply(manager: &mut Manager, cluster: &mut Cluster, plan: &Plan) -> Result<()
         node.query(&["CLUSTER", "SET-CONFIG-EPOCH", &(node_index + 1).to_string()])
     });
     manager.log(LogLevel::Step, ">>> Sending CLUSTER MEET messages to join the cluster")?;
-    let (meet, others) = (join::meet_request(&cluster[0]), cluster.indexes().skip(1));
+    let meet = join::meet_request(&cluster[0]);
+    let others = cluster.indexes().skip(1);
     cluster.try_each(manager, "Introducing nodes", others, |_, node| node.query(&meet))?;
     join::wait(manager, cluster)?;
     let id = |(replica, primary): &(NodeIndex, NodeIndex)| {

@@ -107,7 +107,8 @@ fn indexes(
 
 fn send(manager: &mut Manager, source: &mut Node, to: &Node, key: &[u8]) -> Result<(), CliError> {
     manager.print([b"Migrating ", key, format!(" to {to}: ").as_bytes()].concat())?;
-    let (host, port) = (to.host_for_others(), to.port().to_string());
+    let host = to.host_for_others();
+    let port = to.port().to_string();
     let timeout_ms = manager.flags.timeout_ms.to_string();
     let mut request: Vec<&[u8]> = vec![b"MIGRATE", host.as_bytes(), port.as_bytes(), key, b"0"];
     request.push(timeout_ms.as_bytes());

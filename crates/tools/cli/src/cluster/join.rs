@@ -26,9 +26,11 @@ const REPLICATE_TIMEOUT_MS: u64 = 10_000;
 
 /// Returns the CLUSTER MEET request with the address of an existing node.
 pub(super) fn meet_request(known: &Node) -> Vec<String> {
-    let (host, port) = (known.ip_for_others(), known.port());
+    let host = known.ip_for_others();
+    let port = known.port();
     let bus_port = known.member.bus_port;
-    let (port_text, bus_text) = (port.to_string(), bus_port.to_string());
+    let port_text = port.to_string();
+    let bus_text = bus_port.to_string();
     let mut request = vec!["CLUSTER", "MEET", &host, &port_text];
     // Servers before 4.0 do not accept a third argument.
     if bus_port != 0 && Some(bus_port) != port.checked_add(BUS_OFFSET) {
@@ -41,7 +43,8 @@ pub(super) fn meet_request(known: &Node) -> Vec<String> {
 /// reported periodically.
 pub(super) fn wait(manager: &mut Manager, cluster: &mut Cluster) -> Result<(), CliError> {
     manager.print("Waiting for the cluster to join\n")?;
-    let (mut polls, mut dots) = (0, 0);
+    let mut polls = 0;
+    let mut dots = 0;
     while !cluster.agrees() {
         sleep(cluster.poll_interval());
         polls += 1;

@@ -132,7 +132,9 @@ fn query_with_retry(source: &mut Node, request: &[Vec<u8>]) -> Result<Value, Nod
 
 fn request(manager: &Manager, to: &Node, keys: &[&[u8]], replaces: bool) -> Vec<Vec<u8>> {
     let timeout_ms = manager.flags.timeout_ms.to_string();
-    let (host, port, db) = (to.host_for_others(), to.port().to_string(), to.db().to_string());
+    let host = to.host_for_others();
+    let port = to.port().to_string();
+    let db = to.db().to_string();
     let mut words = vec!["MIGRATE", &host, &port, "", &db, &timeout_ms];
     if replaces {
         words.push("REPLACE");

@@ -77,7 +77,8 @@ impl Cluster {
         let members = members(manager, &mut first)?;
         let (myself, others): (Vec<_>, Vec<_>) = members.into_iter().partition(Member::is_myself);
         first.member = myself.into_iter().next().unwrap_or_default();
-        let (dialer, cache) = (&manager.dialer, MemberCache::default());
+        let dialer = &manager.dialer;
+        let cache = MemberCache::default();
         let progress = Progress::counter("Querying nodes", others.len() + 1);
         progress.count(());
         let joined =
@@ -278,7 +279,8 @@ fn join(
     if !known.is_reachable() {
         return Err(Failure::unreachable(host, *port, "the cluster reports it as unreachable"));
     }
-    let (mut node, mut first_host) = (Node::connect(dialer, host, *port)?, None);
+    let mut node = Node::connect(dialer, host, *port)?;
+    let mut first_host = None;
     for seen in view(&mut node, cache).map_err(|error| node.failure(&error))? {
         if seen.is_myself() {
             node.member = Member { host: host.clone(), ..Member::clone(&seen) };

@@ -92,7 +92,8 @@ impl Bar {
     fn text(&self) -> String {
         let Bar { slots, slots_done, keys, .. } = self;
         let full = slots_done * BAR_LEN / (*slots).max(1);
-        let (full, rest) = ("#".repeat(full), ".".repeat(BAR_LEN - full.min(BAR_LEN)));
+        let rest = ".".repeat(BAR_LEN - full.min(BAR_LEN));
+        let full = "#".repeat(full);
         format!("[{full}{rest}] {slots_done} of {slots} slots, {keys} keys")
     }
 }

@@ -168,7 +168,8 @@ mod tests {
                 slots[from] -= count;
                 slots[to] += count;
             }
-            let (least, most) = (slots.iter().min().unwrap(), slots.iter().max().unwrap());
+            let least = slots.iter().min().unwrap();
+            let most = slots.iter().max().unwrap();
             assert!(most - least <= nodes, "{slots:?}");
             assert_eq!(slots.iter().sum::<usize>(), usize::from(SLOTS));
         }

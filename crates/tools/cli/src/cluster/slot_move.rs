@@ -143,7 +143,8 @@ pub(super) fn keys_verbose(
     to: NodeIndex,
     slot: u16,
 ) -> Result<(), CliError> {
-    let (one, mut progress) = (Move { slot, from, to }, Progress::Lines);
+    let one = Move { slot, from, to };
+    let mut progress = Progress::Lines;
     progress.begin(manager, &describe(cluster, one))?;
     migrate::keys(manager, cluster, one, &mut progress)?;
     Ok(progress.end_slot(manager)?)

@@ -96,7 +96,9 @@ impl Numbering {
     /// Writes an element's number. The first element follows its parent's number on the same line and needs no prefix.
     fn write(&self, out: &mut Vec<u8>, index: usize, prefix: &str) {
         let prefix = if index == 0 { "" } else { prefix };
-        let (number, width, mark) = (index + 1, self.width, self.mark);
+        let number = index + 1;
+        let width = self.width;
+        let mark = self.mark;
         out.extend_from_slice(format!("{prefix}{number:width$}{mark} ").as_bytes());
     }
 }

@@ -31,7 +31,8 @@ impl Histogram {
     #[allow(clippy::cast_precision_loss, reason = "two decimals are shown")]
     fn rows(&self, unit: fn(i64) -> String) -> String {
         let total: u64 = self.counts.iter().sum();
-        let (mut text, mut passed) = (String::new(), 0);
+        let mut text = String::new();
+        let mut passed = 0;
         for (position, count) in self.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
             passed += count;
             let below =
@@ -53,8 +54,8 @@ struct KeyStats {
 
 /// Scans the keyspace and prints the statistics.
 pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), CliError> {
-    let (mut by_memory, mut by_elements) =
-        (sizes::kinds(Measure::Memory), sizes::kinds(Measure::Elements));
+    let mut by_memory = sizes::kinds(Measure::Memory);
+    let mut by_elements = sizes::kinds(Measure::Elements);
     let mut found =
         KeyStats { top: vec![], memory: Histogram::default(), names: Histogram::default() };
     let mut search = Search::begin(session, console)?;
@@ -116,7 +117,8 @@ fn report(
     let _ = write!(text, "\nKey name length distribution\n{}", found.names.rows(bytes));
     text += "\nType             keys    memory    avg      elements    avg\n";
     for (memory, elements) in by_memory.iter().zip(by_elements).filter(|(kind, _)| kind.keys > 0) {
-        let (name, keys) = (&memory.name, memory.keys);
+        let name = &memory.name;
+        let keys = memory.keys;
         let _ = writeln!(
             text,
             "{name:<8} {keys:>12} {:>9} {:>6} {:>13} {:>6}",

@@ -183,7 +183,8 @@ pub(super) fn sizes(
         let reply = if words.is_empty() { Some(Value::Integer(0)) } else { replies.next() };
         let size = reply.and_then(|reply| reply.as_integer());
         if size.is_none() {
-            let (command, name) = (words.join(" "), String::from_utf8_lossy(name));
+            let command = words.join(" ");
+            let name = String::from_utf8_lossy(name);
             console.print_error(format!(
                 "Warning:  {command} on '{name}' failed (may have changed type)"
             ));
@@ -206,7 +207,8 @@ fn summary(search: &Search, name_bytes: u64, kinds: &[TypeStats]) -> String {
     }
     text.push('\n');
     for TypeStats { name, unit, keys, size, .. } in kinds {
-        let (percent, average) = (100.0 * ratio(*keys, search.sampled), ratio(*size, *keys));
+        let percent = 100.0 * ratio(*keys, search.sampled);
+        let average = ratio(*size, *keys);
         let _ = writeln!(
             text,
             "{keys} {name}s with {size} {unit} ({percent:05.2}% of keys, avg size {average:.2})"

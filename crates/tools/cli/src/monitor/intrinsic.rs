@@ -19,7 +19,8 @@ pub(crate) fn run(console: &mut Console, span: Duration) -> Result<(), CliError>
     }
     let span_us = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     let began = clock::monotonic_us();
-    let (mut longest, mut runs) = (0, 0_u64);
+    let mut longest = 0;
+    let mut runs = 0_u64;
     loop {
         let start = clock::monotonic_us();
         work();

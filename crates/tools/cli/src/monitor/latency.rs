@@ -57,11 +57,14 @@ pub(crate) fn run(
     has_history: bool,
 ) -> Result<(), CliError> {
     session.connect(console)?;
-    let (output, interval) = (session.options.output, session.options.interval);
+    let output = session.options.output;
+    let interval = session.options.interval;
     let or = |usual: Duration| if interval.is_zero() { usual } else { interval };
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    let (measured_for, line_for) = (millis(or(MEASURED_FOR)), millis(or(HISTORY_LINE)));
-    let (mut samples, mut began) = (Samples::default(), clock::monotonic());
+    let measured_for = millis(or(MEASURED_FOR));
+    let line_for = millis(or(HISTORY_LINE));
+    let mut samples = Samples::default();
+    let mut began = clock::monotonic();
     loop {
         let sent = clock::monotonic();
         query(session, console, "PING")?;

@@ -23,7 +23,8 @@ pub(crate) fn run(session: &mut Session, console: &mut Console, keys: u64) -> Re
     let mut random = Random::from_system();
     loop {
         let began = clock::monotonic();
-        let (mut hits, mut misses) = (0_u64, 0_u64);
+        let mut hits = 0_u64;
+        let mut misses = 0_u64;
         while clock::monotonic().since(began).0 < LINE_MS {
             let mut requests = Vec::with_capacity(REQUESTS_AT_ONCE);
             for _ in 0..REQUESTS_AT_ONCE {

@@ -59,7 +59,8 @@ pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Cl
     let interval = session.options.interval;
     let row = if interval.is_zero() { ROW } else { interval };
     let row_us = u64::try_from(row.as_micros()).unwrap_or(u64::MAX);
-    let (mut counts, mut rows) = ([0; BUCKETS.len() + 1], 0_u64);
+    let mut counts = [0; BUCKETS.len() + 1];
+    let mut rows = 0_u64;
     let mut began = clock::monotonic_us();
     loop {
         let sent = clock::monotonic_us();

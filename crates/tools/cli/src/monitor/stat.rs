@@ -21,7 +21,8 @@ pub(crate) fn run(session: &mut Session, console: &mut Console) -> Result<(), Cl
     session.connect(console)?;
     let interval = session.options.interval;
     let interval = if interval.is_zero() { ROW } else { interval };
-    let (mut rows, mut requests) = (0_u64, None);
+    let mut rows = 0_u64;
+    let mut requests = None;
     loop {
         let reply = query(session, console, "INFO")?;
         if let Some(text) = reply.as_error() {

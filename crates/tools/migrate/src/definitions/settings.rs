@@ -51,7 +51,8 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
 
 /// Reports the settings of `source` that `target` does not get.
 pub(super) fn findings(source: &mut Connection, target: &mut Connection) -> Result<Vec<Event>> {
-    let (wanted, present) = (source.settings("*")?, target.settings("*")?);
+    let wanted = source.settings("*")?;
+    let present = target.settings("*")?;
     if wanted.is_empty() {
         let message = "the source does not permit CONFIG GET, so only maxmemory-policy is copied; set others, such as \
                        notify-keyspace-events, on the target";

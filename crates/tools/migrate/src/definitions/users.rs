@@ -18,7 +18,8 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
     let lines = node.try_call(&["ACL", "LIST"])?.map(|reply| texts(&reply)).unwrap_or_default();
     let definition = |line: &String| {
         let mut arguments = line.split(' ');
-        let (kind, name) = (arguments.next()?, arguments.next()?);
+        let kind = arguments.next()?;
+        let name = arguments.next()?;
         let (kind, mut set) = if kind == "role" {
             // A role has no rule that resets everything.
             let reset = ["resetkeys", "resetchannels", "alldbs", "-@all", "clearselectors"];
@@ -134,8 +135,8 @@ fn merge(name: &str, wanted: &[String], present: &[String]) -> (Option<Event>, V
         rules.sort();
         (passwords, rules)
     };
-    let ((mut passwords, rules), (present_passwords, present_rules)) =
-        (split(wanted), split(present));
+    let (mut passwords, rules) = split(wanted);
+    let (present_passwords, present_rules) = split(present);
     if rules == present_rules {
         passwords.retain(|password| !present_passwords.contains(password));
         return (None, passwords);
@@ -178,7 +179,8 @@ mod tests {
 
     #[test]
     fn a_user_in_use_gains_passwords_only_if_they_grant_the_same() {
-        let (problem, warning) = (Some(true), Some(false));
+        let problem = Some(true);
+        let warning = Some(false);
         for (wanted, present, finding, passwords) in [
             ("on nopass ~* &* alldbs +@all", "on nopass ~* &* +@all", None, ""),
             ("on #a #b ~* +@all", "on #b #c ~* +@all", None, "#a"),

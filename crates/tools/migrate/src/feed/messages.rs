@@ -77,7 +77,8 @@ impl Subscription {
     /// Writes and deletes a temporary key of each type in one transaction, and requires a notification for each. Returns the
     /// changes that have arrived in the meantime.
     pub(super) fn test(&mut self) -> Result<Vec<Key>> {
-        let (key, mut changed) = (self.probe_key.clone(), Vec::new());
+        let key = self.probe_key.clone();
+        let mut changed = Vec::new();
         if self.method == Method::Tracking {
             return Ok(changed);
         }
@@ -152,7 +153,8 @@ impl Subscription {
 /// Returns the database, key and event of a keyspace or keyevent notification.
 fn notification(message: &[Value]) -> Option<(u32, &[u8], &[u8])> {
     let [_, _, channel, payload] = message else { return None };
-    let (channel, payload) = (channel.as_bytes()?, payload.as_bytes()?);
+    let channel = channel.as_bytes()?;
+    let payload = payload.as_bytes()?;
     let (prefix, subject) = channel.split_at(channel.iter().position(|&byte| byte == b':')? + 1);
     let (kind, db) = str::from_utf8(prefix).ok()?.strip_suffix("__:")?.split_once('@')?;
     match kind {

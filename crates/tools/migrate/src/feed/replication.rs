@@ -54,7 +54,8 @@ impl Stream {
         let mut machine = Replica::new(settings);
         machine.follow(clock::monotonic(), connection.address.clone(), None);
         machine.handle_connected(clock::monotonic());
-        let (decoder, input) = (Decoder::new(), Vec::new());
+        let decoder = Decoder::new();
+        let input = Vec::new();
         let mut stream = Stream { connection, machine, decoder, input, offset: Offset(0), db: 0 };
         while !stream.machine.is_link_up() {
             match stream.perform().and_then(|()| stream.read()) {
@@ -81,7 +82,8 @@ impl Stream {
 
     /// Decodes the complete commands in `input`, up to the offset `until`.
     fn decode(&mut self, until: Offset) -> Result<Vec<Change>> {
-        let (mut changes, mut consumed) = (Vec::new(), 0);
+        let mut changes = Vec::new();
+        let mut consumed = 0;
         while self.offset < until {
             let (arguments, len) = match self.decoder.decode(&self.input[consumed..]) {
                 Ok(None) => break,

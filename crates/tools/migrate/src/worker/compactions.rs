@@ -24,8 +24,8 @@ fn rules(db: u32, info: &Value) -> Vec<Rule> {
     let last = entry(info, "lastTimestamp").and_then(Value::as_integer).unwrap_or(0);
     let rule = |rule: &Value| {
         let [name, duration, aggregator, rest @ ..] = rule.as_array()? else { return None };
-        let (duration, alignment) =
-            (duration.as_integer()?, rest.first().and_then(Value::as_integer).unwrap_or(0));
+        let duration = duration.as_integer()?;
+        let alignment = rest.first().and_then(Value::as_integer).unwrap_or(0);
         Some(Rule {
             compaction: Key { db, name: name.as_bytes()?.to_vec() },
             arguments: [

@@ -83,7 +83,8 @@ pub(crate) struct Handle {
 
 impl Handle {
     pub(crate) fn spawn(mut worker: Worker) -> Handle {
-        let (progress, (orders, received)) = (Arc::clone(&worker.progress), channel());
+        let progress = Arc::clone(&worker.progress);
+        let (orders, received) = channel();
         let body = move || {
             let result = worker.serve(&received);
             worker.destination.receive_all().and(result)

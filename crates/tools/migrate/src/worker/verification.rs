@@ -33,7 +33,8 @@ impl Keys {
     fn add(&mut self, key: &Key, reason: String) {
         self.count += 1;
         if self.named.len() < NAMED_KEYS_MAX {
-            let (db, key) = (key.db, key.name.escape_ascii().to_string());
+            let db = key.db;
+            let key = key.name.escape_ascii().to_string();
             self.named.push(Event::Difference { db, key, reason });
         }
     }
@@ -87,7 +88,8 @@ impl Worker {
             }
         }
         self.settle()?;
-        let (copies, now) = (self.destination.read(keys)?, clock::unix());
+        let copies = self.destination.read(keys)?;
+        let now = clock::unix();
         self.advance(batch.after, keys)?;
         let known_differences = report.differing.count;
         let mut changed = Vec::new();

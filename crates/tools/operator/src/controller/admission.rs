@@ -207,6 +207,7 @@ async fn usage(servers: &Servers, at: &PodAddress) -> Option<Usage> {
     if at.address.is_empty() {
         return None;
     }
-    let (servers, at) = (servers.clone(), at.clone());
+    let servers = servers.clone();
+    let at = at.clone();
     tokio::task::spawn_blocking(move || servers.usage(&at)).await.ok()?
 }

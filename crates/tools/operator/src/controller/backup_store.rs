@@ -22,7 +22,8 @@ pub(super) fn superseded(group: &Group, memory: &PlannerState, consent: &Consent
 
 /// Returns the refusal that a backup pod reports, unless that pod is outdated.
 pub(super) fn refusal(group: &Group, report: &BackupReport) -> Option<Refusal> {
-    let (owner, topology) = (report.other_owner.as_ref()?, &group.topology);
+    let owner = report.other_owner.as_ref()?;
+    let topology = &group.topology;
     if *owner == topology.dataset || topology.superseded.contains(owner) {
         return None;
     }
@@ -49,8 +50,8 @@ mod tests {
             ("", "s3://b/shop", "a", true),
             ("", "s3://b/other", UNKNOWN, true),
         ] {
-            let (mut group, mut memory) =
-                (own("{backup: {store: 's3://b/shop'}}").unwrap(), PlannerState::default());
+            let mut group = own("{backup: {store: 's3://b/shop'}}").unwrap();
+            let mut memory = PlannerState::default();
             memory.volumes.inherited_store = Some(inherited.to_owned());
             let object =
                 object(&format!("metadata: {{annotations: {{redoubt.io/allow: '{allowed}'}}}}"));

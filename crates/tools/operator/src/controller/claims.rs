@@ -42,7 +42,8 @@ impl Operator {
         let related = self.related(kind, object).await?;
         // If the manifest is invalid, retain the PVCs.
         let group = kinds::read(object, &related).unwrap_or_else(|_| {
-            let (kind, name) = (kind.name.to_owned(), object.name_any());
+            let kind = kind.name.to_owned();
+            let name = object.name_any();
             Group { owner: Owner { kind, name, ..Owner::default() }, ..Group::default() }
         });
         let namespace = object.namespace().unwrap_or_default();

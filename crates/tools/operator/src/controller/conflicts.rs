@@ -31,7 +31,8 @@ impl ConflictingOperators {
         };
         let config = watcher::Config::default().page_size(PAGE_SIZE);
         let mut events = pin!(watcher::watcher(api, config).default_backoff());
-        let (mut found, mut is_complete) = (ApiGroupsByOperator::new(), false);
+        let mut found = ApiGroupsByOperator::new();
+        let mut is_complete = false;
         while let Some(event) = events.next().await {
             match event {
                 Ok(Event::Init) => (found, is_complete) = (ApiGroupsByOperator::new(), false),

@@ -42,7 +42,8 @@ impl StepContext<'_> {
     /// # Errors
     /// Returns an error if the step failed or was only partly executed. In both cases it is safe to retry.
     pub async fn take(&self, step: &Step, stored: StoredState) -> Result<(), Failure> {
-        let (writer, namespace) = (self.writer, &self.group.owner.namespace);
+        let writer = self.writer;
+        let namespace = &self.group.owner.namespace;
         match step {
             Step::SaveState(memory) => stored.write(writer, memory).await,
             Step::CreateClaim(member) => match self.claim(member) {
@@ -87,8 +88,9 @@ impl StepContext<'_> {
             Step::Switchover { from, to, .. } => self.switch_over(from, to).await,
             Step::Cluster(order) => self.order(order).await,
             Step::Lossless(operation) => {
-                let (servers, operation, addresses) =
-                    (self.servers.clone(), operation.clone(), self.pods.addresses.clone());
+                let servers = self.servers.clone();
+                let operation = operation.clone();
+                let addresses = self.pods.addresses.clone();
                 writer
                     .change(run_blocking(move || voters::change(&servers, &operation, &addresses)))
                     .await
@@ -164,8 +166,9 @@ impl StepContext<'_> {
     }
 
     async fn switch_over(&self, from: &str, to: &str) -> Result<(), Failure> {
-        let (servers, from, to) =
-            (self.servers.clone(), self.pod_address(from)?, self.pod_address(to)?);
+        let servers = self.servers.clone();
+        let from = self.pod_address(from)?;
+        let to = self.pod_address(to)?;
         let is_sharded = self.group.is_sharded();
         let commands = move || {
             if is_sharded { servers.take_over(&to) } else { servers.switch_over(&from, &to) }
@@ -174,8 +177,9 @@ impl StepContext<'_> {
     }
 
     async fn order(&self, order: &ClusterOperation) -> Result<(), Failure> {
-        let (servers, order, addresses) =
-            (self.servers.clone(), order.clone(), self.pods.addresses.clone());
+        let servers = self.servers.clone();
+        let order = order.clone();
+        let addresses = self.pods.addresses.clone();
         let commands = move || servers.execute(&order, |pod| addresses.get(pod).cloned());
         self.writer.change(run_blocking(commands)).await
     }

@@ -109,7 +109,8 @@ async fn dependent_server(
 }
 
 async fn persistence_info(servers: &Servers, at: Option<&PodAddress>) -> Option<String> {
-    let (servers, at) = (servers.clone(), at?.clone());
+    let servers = servers.clone();
+    let at = at?.clone();
     let query = move || {
         let reply = servers.connect(&at).ok()?.call(&["INFO", "persistence"]).ok()?;
         Some(reply.as_text()?.into_owned())

@@ -61,8 +61,10 @@ pub(super) async fn certificates(
         let names = from.into_iter().zip(to);
         names.filter_map(|(from, to)| Some((to.to_owned(), data.get(from)?.clone()))).collect()
     };
-    let (source, keys) = (data(api, &tls.secret).await?, tls.keys.each_ref().map(String::as_str));
-    let (files, directory) = (rename(&source, keys, TLS_FILES), directory(&group.owner.uid));
+    let source = data(api, &tls.secret).await?;
+    let keys = tls.keys.each_ref().map(String::as_str);
+    let files = rename(&source, keys, TLS_FILES);
+    let directory = directory(&group.owner.uid);
     if files.len() < TLS_FILES.len() {
         // No pod can mount the Secret. The caller reports the missing key.
         return Ok(source);

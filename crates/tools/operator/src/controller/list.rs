@@ -16,7 +16,8 @@ pub async fn filtered<K: Clone + DeserializeOwned + Debug>(
     api: &Api<K>,
     keep: impl Fn(&K) -> bool,
 ) -> Result<Vec<K>, kube::Error> {
-    let (mut kept, mut parameters) = (Vec::new(), ListParams::default().limit(PAGE_SIZE));
+    let mut kept = Vec::new();
+    let mut parameters = ListParams::default().limit(PAGE_SIZE);
     loop {
         let page = api.list(&parameters).await?;
         kept.extend(page.items.into_iter().filter(&keep));

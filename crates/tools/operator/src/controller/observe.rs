@@ -63,7 +63,8 @@ pub async fn pods(
     object: &DynamicObject,
 ) -> Result<Pods, Failure> {
     let release = desired::release(group);
-    let (fenced, restarted_at) = (annotations::fenced(object), annotations::restarted_at(object));
+    let fenced = annotations::fenced(object);
+    let restarted_at = annotations::restarted_at(object);
     let found = list_pods(operator, group).await?;
     let names: BTreeSet<String> = found.iter().filter_map(node_name).cloned().collect();
     let nodes = names.iter().map(|name| async move { (name, node(operator, name).await) });
@@ -175,7 +176,8 @@ async fn view(servers: &Servers, pod_address: &PodAddress) -> Option<View> {
     if pod_address.address.is_empty() {
         return None;
     }
-    let (servers, pod_address) = (servers.clone(), pod_address.clone());
+    let servers = servers.clone();
+    let pod_address = pod_address.clone();
     tokio::task::spawn_blocking(move || servers.view(&pod_address)).await.ok()?
 }
 

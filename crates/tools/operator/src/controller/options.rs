@@ -116,8 +116,8 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     }
     let leader = Arc::clone(&operator.leader);
     let campaign = leader.campaign(client.clone(), &home, &me);
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
         () = campaign => {}
         () = work(&operator, options.is_once) => {}

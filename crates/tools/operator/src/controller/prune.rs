@@ -45,7 +45,8 @@ impl Operator {
         if !self.applied.is_due(object, &text).await {
             return Ok(());
         }
-        let (client, namespace) = (self.writer.client.clone(), &group.owner.namespace);
+        let client = self.writer.client.clone();
+        let namespace = &group.owner.namespace;
         let labels = group.shared_labels();
         let labels: Vec<String> =
             labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -65,7 +66,8 @@ impl Operator {
                 if made == "Secret" && self.is_mounted(namespace, &one.name_any()).await? {
                     continue;
                 }
-                let (name, uid) = (one.name_any(), one.uid().unwrap_or_default());
+                let name = one.name_any();
+                let uid = one.uid().unwrap_or_default();
                 // A reverted change needs the same object again.
                 self.applied.forget(&group.owner.uid).await;
                 self.writer.delete(namespace, &resource, &name, &uid).await?;

@@ -182,7 +182,8 @@ impl Servers {
                 self.send_command(&pod_address(at)?, &cluster(&["REPLICATE", "NO", "ONE"]), &[])
             }
             ClusterOperation::MigrateSlots { from, to, slots } => {
-                let (slots, to) = (ranges(slots), cluster(&["NODE", to])[1..].to_vec());
+                let slots = ranges(slots);
+                let to = cluster(&["NODE", to])[1..].to_vec();
                 let args = [cluster(&["MIGRATESLOTS", "SLOTSRANGE"]), slots, to].concat();
                 self.send_command(&pod_address(from)?, &args, &[])
             }
@@ -224,7 +225,8 @@ impl Servers {
         let replicas = role.as_array().and_then(|role| role.get(2)?.as_array()).unwrap_or_default();
         let known = replicas.iter().find_map(|replica| {
             let replica = replica.as_array()?;
-            let (host, port) = (replica.first()?.as_text()?, replica.get(1)?.as_text()?);
+            let host = replica.first()?.as_text()?;
+            let port = replica.get(1)?.as_text()?;
             let is_it = *host == to.address || is_name_of(&host, &to.host);
             is_it.then(|| (host.into_owned(), port.into_owned()))
         });

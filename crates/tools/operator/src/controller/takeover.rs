@@ -211,8 +211,9 @@ fn taken(group: &Group, services: &[Service], pods: &[Pod]) -> Option<String> {
         };
         let mut meant = pods.iter().filter(is_meant);
         let pod = meant.find(|pod| pods::stage(pod) == Stage::Ready)?;
-        let (service, pod, namespace) =
-            (service.name_any(), pod.name_any(), &group.owner.namespace);
+        let service = service.name_any();
+        let pod = pod.name_any();
+        let namespace = &group.owner.namespace;
         Some(format!(
             "service/{service} in {namespace} routes to pod/{pod}, which is ready and does not belong to this group; the \
              group has none of its data, and will start once the Service has no ready pods"
@@ -254,7 +255,8 @@ mod tests {
     #[test]
     fn reports_the_command_that_deletes_the_previous_servers() {
         let group = read(FAILOVER).unwrap();
-        let (members, mine) = (group.members(), owned(&group.owner.uid));
+        let members = group.members();
+        let mine = owned(&group.owner.uid);
         let manifests = [group.owner.uid.clone()];
         let set = members[0].name.rsplit_once('-').unwrap().0;
         let asked = |pods: &[Pod], sets: &[StatefulSet], deployments: &[Deployment]| {

@@ -109,7 +109,8 @@ pub(super) async fn observe(
 
 /// Returns the state of a PVC, if it has the group's labels or the name that the group would give it.
 fn parse(object: &PersistentVolumeClaim, group: &Group, roster: &[Member]) -> Option<Claim> {
-    let (name, spec) = (object.name_any(), object.spec.as_ref()?);
+    let name = object.name_any();
+    let spec = object.spec.as_ref()?;
     let assigned = roster.iter().find(|member| member.claim.as_ref() == Some(&name));
     let member = assigned.cloned().or_else(|| group.member_of_claim(&name))?;
     let is_labelled = has_labels(object, group);
@@ -212,7 +213,8 @@ mod tests {
 
     #[test]
     fn the_claim_of_a_shard_beyond_the_manifest_is_found_by_its_labels() {
-        let (large, small) = (group(4, "a"), group(3, "a"));
+        let large = group(4, "a");
+        let small = group(3, "a");
         let member = large.members().pop().unwrap();
         let mut object = objects::claim(&large, &member).unwrap();
         let record = ClaimRecord {
@@ -263,7 +265,8 @@ mod tests {
 
     #[test]
     fn the_former_template_has_no_claim_when_storage_is_added() {
-        let (former, group) = (own("{}").unwrap(), group(1, "a"));
+        let former = own("{}").unwrap();
+        let group = group(1, "a");
         let pod = |of: &Group| objects::pod(&former, &of.members()[0]);
         assert_eq!(pod(&group), pod(&former));
     }

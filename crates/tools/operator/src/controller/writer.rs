@@ -64,7 +64,8 @@ impl KubeWriter {
     /// # Errors
     /// Returns an error if this operator is not the leader or the API server rejects the request.
     pub async fn apply(&self, object: &DynamicObject) -> Result<(), Failure> {
-        let (api, how) = (self.api_of(object)?, PatchParams::apply(MANAGER).force());
+        let api = self.api_of(object)?;
+        let how = PatchParams::apply(MANAGER).force();
         self.change(api.patch(&object.name_any(), &how, &Patch::Apply(object))).await.map(drop)
     }
 
@@ -275,7 +276,8 @@ impl KubeWriter {
                 // The resource version turns a concurrent update into a conflict.
                 let metadata = json!({ "resourceVersion": version });
                 let change = Patch::Merge(json!({ "metadata": metadata, "data": map.data }));
-                let (name, how) = (map.name_any(), PatchParams::default());
+                let name = map.name_any();
+                let how = PatchParams::default();
                 self.change(api.patch(&name, &how, &change)).await.map(drop)
             }
             None => self.change(api.create(&post(), map)).await.map(drop),

@@ -58,7 +58,8 @@ impl Group {
     /// Returns the server whose name the name of a PVC ends with. It may exceed the desired number of servers or shards.
     pub fn member_of_claim(&self, claim: &str) -> Option<Member> {
         let (set, number) = split_generation(claim).0.rsplit_once('-')?;
-        let (number, of) = (number.parse::<u16>().ok()?, self.prefix());
+        let number = number.parse::<u16>().ok()?;
+        let of = self.prefix();
         let (prefix, shard, place) = match (self.shape, set.rsplit('-').next()?) {
             (Shape::Replicated { .. }, _) => (of, 0, number),
             (Shape::Sharded { shards, .. }, last) => {

@@ -34,7 +34,8 @@ impl Window {
             }
         };
         let (start, end) = text.split_once('-')?;
-        let ((start, period), (end, end_period)) = (bound(start)?, bound(end)?);
+        let (start, period) = bound(start)?;
+        let (end, end_period) = bound(end)?;
         (period == end_period && start != end).then(|| Window {
             start,
             length: (end - start).rem_euclid(period),

@@ -108,7 +108,8 @@ impl<'a> Bridge<'a> {
             let metrics = started.values.get("metrics-port").and_then(|port| port.parse().ok());
             ports.extend(metrics.filter(|port| *port > 0).into_iter().chain([facts.port]));
         }
-        let (epoll, mut listeners) = (epoll::create(CreateFlags::CLOEXEC)?, BTreeMap::new());
+        let epoll = epoll::create(CreateFlags::CLOEXEC)?;
+        let mut listeners = BTreeMap::new();
         for (id, port) in (0..).zip(ports) {
             let listener = TcpListener::bind((address, port))?;
             listener.set_nonblocking(true)?;
@@ -132,7 +133,8 @@ impl<'a> Bridge<'a> {
     }
 
     fn serve(mut self) -> io::Result<()> {
-        let (mut events, mut buffer) = (Vec::with_capacity(EVENTS_MAX), Vec::new());
+        let mut events = Vec::with_capacity(EVENTS_MAX);
+        let mut buffer = Vec::new();
         loop {
             retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut events), None))?;
             for id in events.drain(..).map(|event| event.data.u64()) {

@@ -249,7 +249,8 @@ mod tests {
     #[test]
     fn group_settings_override_user_settings() {
         let primary = HostPort::new("db-1.db", 6379);
-        let (watches, follows) = (Some(primary.clone()), Some(primary.clone()));
+        let watches = Some(primary.clone());
+        let follows = Some(primary.clone());
         let sentinel_settings = [("Down-After-Milliseconds", "700"), ("parallel-syncs", "x")];
         let sentinel_settings =
             sentinel_settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();

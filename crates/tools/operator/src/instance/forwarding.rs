@@ -38,7 +38,9 @@ enum State {
 
 /// Runs for the life of the process.
 pub(super) fn run(agent: &Agent) {
-    let (mut state, mut number, mut demoted) = (State::Off, 0, None);
+    let mut state = State::Off;
+    let mut number = 0;
+    let mut demoted = None;
     loop {
         thread::sleep(POLL_INTERVAL);
         let running = agent.shared.running().filter(|started| !started.mounted.facts.is_sharded);
@@ -47,7 +49,8 @@ pub(super) fn run(agent: &Agent) {
             number = started.number;
             state = if started.was_primary { State::On } else { State::Off };
         }
-        let (role, now) = (agent.shared.observed().role, clock::monotonic());
+        let role = agent.shared.observed().role;
+        let now = clock::monotonic();
         demoted = demoted.or(Some(now)).filter(|_| role == Role::Replica);
         let since = if agent.kubernetes.is_some() {
             demoted.zip(agent.shared.labelled_replica()).map(|(demoted, label)| demoted.max(label))

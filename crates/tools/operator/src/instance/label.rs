@@ -68,9 +68,11 @@ fn role_update(observed: &Observation, is_sharded: bool, number: u64) -> Option<
 /// Publishes the role for the life of the process.
 pub(super) fn run(agent: &Agent) {
     let Some(kubernetes) = &agent.kubernetes else { return };
-    let (mut published, mut tried) = (None, Millis(0));
+    let mut published = None;
+    let mut tried = Millis(0);
     let mut last_error = String::new();
-    let (mut held, mut demoted) = (None, None);
+    let mut held = None;
+    let mut demoted = None;
     loop {
         thread::sleep(PERIOD);
         let Some(started) = agent.shared.running().filter(|started| !started.is_witness) else {
@@ -163,7 +165,8 @@ fn take_lease(
     epoch: u64,
     held: &mut Option<LeaseState>,
 ) -> Result<bool, String> {
-    let (facts, pod) = (&started.mounted.facts, agent.options.pod.as_str());
+    let facts = &started.mounted.facts;
+    let pod = agent.options.pod.as_str();
     let observed = agent.shared.observed();
     // The voters have elected this server and fence it themselves, so the lease is only a record.
     let is_voter = observed.voter().is_some();

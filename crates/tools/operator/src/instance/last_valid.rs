@@ -67,7 +67,8 @@ impl LastValid {
     }
 
     fn select_certificates(&mut self, paths: &Paths) -> Result<Option<String>, String> {
-        let (mounted, copy) = (paths.at(TLS_DIR), paths.at(LAST_VALID_DIR));
+        let mounted = paths.at(TLS_DIR);
+        let copy = paths.at(LAST_VALID_DIR);
         if !mounted.exists() {
             return Ok(None);
         }
@@ -167,12 +168,14 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = pod(root.path());
         let start = |users: &str, settings: &str| {
-            let (users, settings) = (Some(users.to_owned()), settings.to_owned());
+            let users = Some(users.to_owned());
+            let settings = settings.to_owned();
             let mut mounted = MountedFiles { settings, users, ..MountedFiles::default() };
             let refused = LastValid::default().substitute(&paths, &mut mounted).unwrap();
             (users::defined(&mounted), refused.len())
         };
-        let (valid, invalid) = ("user a on +json.get +@search\n", "user a on +@reads\n");
+        let valid = "user a on +json.get +@search\n";
+        let invalid = "user a on +@reads\n";
         assert_eq!(start(invalid, ""), (invalid.into(), 1));
         assert_eq!(start(valid, ""), (valid.into(), 0));
         assert_eq!(start(invalid, ""), (valid.into(), 1));
@@ -188,7 +191,8 @@ mod tests {
     #[test]
     fn invalid_certificates_are_replaced_until_they_are_fixed() {
         let root = tempfile::tempdir().unwrap();
-        let (paths, mut state) = (pod(root.path()), LastValid::default());
+        let paths = pod(root.path());
+        let mut state = LastValid::default();
         fs::create_dir_all(paths.at(TLS_DIR)).unwrap();
         let [old, new] = ["old", "new"].map(|name| {
             let authority = Authority::new(name).unwrap();

@@ -224,8 +224,8 @@ impl Kubernetes {
     }
 
     fn wait<T>(&self, call: impl Future<Output = T>) -> Result<T, String> {
-        let (timeout_ms, start) =
-            (self.timeout_ms.load(Ordering::Relaxed), base::clock::monotonic());
+        let timeout_ms = self.timeout_ms.load(Ordering::Relaxed);
+        let start = base::clock::monotonic();
         let bounded = async { tokio::time::timeout(Duration::from_millis(timeout_ms), call).await };
         let result = self.runtime.block_on(bounded);
         let elapsed_ms = base::clock::monotonic().since(start).0;

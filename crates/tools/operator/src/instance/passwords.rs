@@ -87,7 +87,8 @@ impl Passwords {
         waited: Millis,
         grace: Millis,
     ) -> Passwords {
-        let (mut required, mut retired) = (&self.required, self.retired.clone());
+        let mut required = &self.required;
+        let mut retired = self.retired.clone();
         let is_interrupted =
             desired != self.desired && self.required != self.desired && !self.toggles_auth();
         if is_interrupted && self.presented == self.desired {

@@ -39,7 +39,8 @@ enum Step {
 
 /// Runs for the life of the process.
 pub(super) fn run(agent: &Agent) {
-    let (mut password_due, mut last_message) = ((0, Millis(0)), String::new());
+    let mut password_due = (0, Millis(0));
+    let mut last_message = String::new();
     loop {
         thread::sleep(PERIOD);
         let Some(started) = agent.shared.running().filter(|started| !started.is_witness) else {
@@ -53,7 +54,8 @@ pub(super) fn run(agent: &Agent) {
         let Some(mut server) = connector.server(&agent.options.server_host(), TIMEOUT) else {
             continue;
         };
-        let (link, now) = (mounted.facts.region.as_ref(), clock::monotonic());
+        let link = mounted.facts.region.as_ref();
+        let now = clock::monotonic();
         let is_due = started.number != password_due.0 || now >= password_due.1;
         let login = link.filter(|_| is_due).map_or(Ok(()), |link| {
             set_password(agent, link, &mut server)?;
@@ -115,7 +117,8 @@ fn reconcile(agent: &Agent, link: Option<&RegionLink>, server: &mut Client) -> R
 }
 
 fn next(link: Option<&RegionLink>, report: &Report) -> Step {
-    let (state, LinkReport { is_drained, lag, error, .. }) = (&report.state, &report.link);
+    let state = &report.state;
+    let LinkReport { is_drained, lag, error, .. } = &report.link;
     // A passive source is reachable, so this shard can still get what it is missing.
     let has_failed =
         error.as_ref().is_some_and(|error| !error.ends_with(&Refusal::Passive.to_string()));

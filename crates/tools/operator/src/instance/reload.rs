@@ -126,8 +126,8 @@ impl AppliedConfig {
         mounted: MountedFiles,
         mut server: Option<&mut Client>,
     ) -> Result<(), String> {
-        let (before, waited) =
-            (agent.shared.passwords(), base::clock::monotonic().since(self.stepped));
+        let before = agent.shared.passwords();
+        let waited = base::clock::monotonic().since(self.stepped);
         let passwords = before
             .changed(&mounted.password, base::clock::unix(), waited, agent.options.old_password)
             .with_internal(mounted.internal_password.as_ref());
@@ -407,7 +407,8 @@ fn at_start_only(started: &MountedFiles, now: &MountedFiles, is_witness: bool) -
         };
         lines.filter(is_other).map(str::to_owned).collect()
     };
-    let (before, after) = (lines(started), lines(now));
+    let before = lines(started);
+    let after = lines(now);
     let changed = before.symmetric_difference(&after);
     names.extend(changed.filter_map(|line| line.split_whitespace().next()).map(str::to_lowercase));
     names

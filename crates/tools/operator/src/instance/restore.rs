@@ -80,7 +80,8 @@ fn begin_with(
     file: &Path,
     restore: impl FnOnce(&Path) -> bool,
 ) -> Result<(), String> {
-    let (mark, work) = (data.join(MARK), data.join(WORK));
+    let mark = data.join(MARK);
+    let work = data.join(WORK);
     if !is_empty(data) {
         let is_own = fs::read_to_string(&mark).is_ok_and(|known| known == group);
         let reason = "the volume already contains data; remove `restore` to use that data, or delete the PVCs to restore the backup";

@@ -94,7 +94,8 @@ mod tests {
         let message =
             read(&[("Down-After-Milliseconds", "700"), ("parallel-syncs", "x"), ("foo", "1")]);
         assert_eq!((message.down_after(), message.refused.len()), (Millis(700), 2));
-        let (before, after) = (usual.values(), message.values());
+        let before = usual.values();
+        let after = message.values();
         // The defaults in the `sentinel.conf` of Redis.
         assert_eq!((&*before["failover-timeout"], &*before["parallel-syncs"]), ("180000", "1"));
         let changed: Vec<_> =

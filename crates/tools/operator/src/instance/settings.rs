@@ -115,7 +115,8 @@ fn defaults(mounted: &MountedFiles) -> String {
 }
 
 fn load(text: &str) -> Result<Settings, LoadError> {
-    let (stdin, extension_settings) = (Some(text.to_owned()), bundle::registry().settings());
+    let stdin = Some(text.to_owned());
+    let extension_settings = bundle::registry().settings();
     let loaded =
         Settings::load(&LoadRequest { stdin, extension_settings, ..LoadRequest::default() })?;
     Ok(loaded.settings)

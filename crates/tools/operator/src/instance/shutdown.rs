@@ -45,7 +45,8 @@ impl Shutdown {
         let Some(started) = agent.shared.running().filter(|_| agent.kubernetes.is_some()) else {
             return true;
         };
-        let (observed, is_sharded) = (agent.shared.observed(), started.mounted.facts.is_sharded);
+        let observed = agent.shared.observed();
+        let is_sharded = started.mounted.facts.is_sharded;
         let redirects =
             is_sharded && self.last_primary.is_some_and(|at| now.since(at) < REDIRECT_TIME);
         if !self.must_wait(&observed, redirects || agent.shared.is_routed(), now) {

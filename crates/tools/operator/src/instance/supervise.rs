@@ -102,7 +102,8 @@ pub(super) fn run(agent: &Agent, stop: &Stop) -> ExitCode {
         waiting_since: None,
         last_reason: String::new(),
     };
-    let (mut is_ending, mut requested) = (false, None);
+    let mut is_ending = false;
+    let mut requested = None;
     loop {
         let now = base::clock::monotonic();
         if stop.take() {
@@ -253,7 +254,8 @@ impl Supervisor<'_> {
         (self.is_signalled, self.waiting_since) = (false, None);
         self.started = base::clock::monotonic();
         self.number += 1;
-        let (values, number) = (valid.values, self.number);
+        let values = valid.values;
+        let number = self.number;
         let mounted = Arc::new(mounted);
         shared.start(ServerStart {
             mounted,
@@ -277,7 +279,8 @@ impl Supervisor<'_> {
         host: &str,
         is_witness: bool,
     ) -> Result<StartupRole, String> {
-        let (facts, paths) = (&mounted.facts, &self.agent.paths);
+        let facts = &mounted.facts;
+        let paths = &self.agent.paths;
         if let Some(upstream) = &facts.follows {
             return upstream::startup_role(self.agent, mounted, upstream, left);
         }
@@ -310,7 +313,8 @@ impl Supervisor<'_> {
         passwords: &Passwords,
         primary: &HostPort,
     ) -> Result<(), String> {
-        let (servers, own) = (&mounted.facts.servers, &self.agent.options.pod);
+        let servers = &mounted.facts.servers;
+        let own = &self.agent.options.pod;
         let now = base::clock::monotonic();
         let is_late = now.since(*self.waiting_since.get_or_insert(now)) >= PRIMARY_WAIT_MAX;
         let is_primary = |peer: &&Peer| peer.host.eq_ignore_ascii_case(&primary.host);

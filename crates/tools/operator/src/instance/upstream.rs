@@ -74,7 +74,8 @@ pub(super) fn startup_role(
 
 /// Keeps the server's replication source up to date for the life of the process.
 pub(super) fn run(agent: &Agent) {
-    let (mut followed, mut last_error) = (None, String::new());
+    let mut followed = None;
+    let mut last_error = String::new();
     loop {
         thread::sleep(PERIOD);
         let Some(started) = agent.shared.running().filter(|started| !started.is_witness) else {
@@ -135,7 +136,8 @@ fn follow(
     upstream: &Upstream,
     followed: &mut Option<(Upstream, Millis)>,
 ) -> Result<(), String> {
-    let (observed, now) = (agent.shared.observed(), base::clock::monotonic());
+    let observed = agent.shared.observed();
+    let now = base::clock::monotonic();
     let known = followed.as_ref().filter(|(known, _)| known == upstream);
     if known.is_some_and(|(_, since)| observed.is_in_sync || now.since(*since) < RECHECK_AFTER)
         && observed.role == Role::Replica
@@ -159,7 +161,8 @@ fn follow(
 /// Joins this server to its own group after replication from an upstream has ended. Until then, its sentinel monitors
 /// no primary.
 fn join(agent: &Agent, mounted: &MountedFiles, host: &str) -> Result<(), String> {
-    let (facts, pod) = (&mounted.facts, agent.options.pod.as_str());
+    let facts = &mounted.facts;
+    let pod = agent.options.pod.as_str();
     let mut sentinel = own_sentinel(agent, mounted)?;
     let watched = send_command(&mut sentinel, &["SENTINEL", "MASTER", &facts.name]);
     if !watched.is_err_and(|why| why.contains(NO_GROUP)) {

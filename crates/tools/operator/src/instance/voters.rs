@@ -53,7 +53,8 @@ mod tests {
             let fields = ["ip", host, "runid", host, "flags", flags];
             Value::Array(fields.map(|text| Value::Bulk(text.into())).into())
         };
-        let (up, down) = ("sentinel", "s_down,sentinel,disconnected");
+        let up = "sentinel";
+        let down = "s_down,sentinel,disconnected";
         for (others, expected) in [
             ([("b", up), ("c", up), ("d", down), ("e", down)], &["d", "e"][..]),
             ([("b", up), ("c", up), ("d", up), ("e", down)], &["e"]),

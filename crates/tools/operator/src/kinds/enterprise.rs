@@ -71,7 +71,8 @@ pub(super) fn read(
     };
     let total = memory(fields)?;
     let ram = ram(fields, total)?;
-    let (data, memory) = (total / u64::from(pods), ram.unwrap_or(total) / u64::from(pods));
+    let data = total / u64::from(pods);
+    let memory = ram.unwrap_or(total) / u64::from(pods);
     let mut group = Group {
         sentinel_service: format!("{}-sentinel", owner.name),
         naming: Naming::Enterprise,

@@ -63,7 +63,9 @@ impl Fields {
     pub fn take(&mut self, path: &str) -> Option<Value> {
         #[cfg(test)]
         assert!(super::classes::find(&self.classes, path).is_some(), "{path} has no class");
-        let (mut at, mut name, mut end) = (&mut self.spec, path, 0);
+        let mut at = &mut self.spec;
+        let mut name = path;
+        let mut end = 0;
         while let Some((parent, rest)) = name.split_once('.') {
             end += parent.len();
             self.opened.insert(path[..end].to_owned());

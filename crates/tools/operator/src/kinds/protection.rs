@@ -83,7 +83,8 @@ pub(super) fn is_protective_setting(name: &str) -> bool {
 pub(super) fn check_tls_settings(group: &Group) -> Result<(), ManifestError> {
     const FILES: [&str; 3] = ["tls-cert-file", "tls-key-file", "tls-ca-cert-file"];
     for (name, value) in group.settings.iter().chain(&group.replica_settings) {
-        let (name, value) = (name.to_ascii_lowercase(), value.trim_matches('"'));
+        let name = name.to_ascii_lowercase();
+        let value = value.trim_matches('"');
         if !name.starts_with("tls-") || ["", "no", "0"].contains(&value) {
             continue;
         }

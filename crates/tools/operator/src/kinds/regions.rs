@@ -56,7 +56,8 @@ fn active_active(
         !name.is_empty()
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
     };
-    let (mut names, mut peers) = (vec![regions.region.as_str()], Vec::new());
+    let mut names = vec![regions.region.as_str()];
+    let mut peers = Vec::new();
     for peer in &regions.peers {
         if names.contains(&peer.name.as_str()) {
             let reason = format!("has the duplicate region name `{}`", peer.name);

@@ -59,7 +59,8 @@ impl GroupHandle {
             }
         }
         if let [(one, _), (other, _), ..] = &found[..] {
-            let (one, other) = (&one.kind, &other.kind);
+            let one = &one.kind;
+            let other = &other.kind;
             return Err(format!(
                 "both a {one} and a {other} are named {name}; specify {one}/{name} or {other}/{name}"
             ));
@@ -137,7 +138,8 @@ async fn connect(locator: &GroupLocator) -> Result<(Client, String), String> {
 async fn member(client: Client, pod: Pod) -> Member {
     let status = pod.status.clone().unwrap_or_default();
     let condition = |name| status.conditions.iter().flatten().find(|known| known.type_ == name);
-    let (ready, scheduled) = (condition("Ready"), condition("PodScheduled"));
+    let ready = condition("Ready");
+    let scheduled = condition("PodScheduled");
     let unscheduled = scheduled.filter(|scheduled| scheduled.status == "False");
     let containers = status.container_statuses.iter().flatten();
     let mut waiting = containers.filter_map(|container| container.state.as_ref()?.waiting.as_ref());

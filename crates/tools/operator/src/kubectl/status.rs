@@ -78,7 +78,8 @@ impl Status<'_> {
         let spec = self.lease.and_then(|lease| lease.spec.as_ref());
         if let Some((spec, since)) = spec.and_then(|spec| Some((spec, spec.acquire_time.as_ref()?)))
         {
-            let (epoch, ago) = (spec.lease_transitions.unwrap_or(0), self.age(since.0));
+            let epoch = spec.lease_transitions.unwrap_or(0);
+            let ago = self.age(since.0);
             let since = since.0.strftime("%Y-%m-%d %H:%M:%S UTC");
             lines.push(("last election", format!("{since}, {ago} ago, epoch {epoch}")));
         }

@@ -80,7 +80,8 @@ pub(super) async fn fence(found: &GroupHandle, pod: &str, is_off: bool) -> Resul
 
 /// Adds `pod` to the list of fenced pods or removes it, and retries after a concurrent update.
 async fn list(found: &GroupHandle, pod: &str, is_fenced: bool) -> Result<(), String> {
-    let (objects, name) = (found.objects(), found.object.name_any());
+    let objects = found.objects();
+    let name = found.object.name_any();
     for _ in 0..TRIES {
         let object = objects.get(&name).await.map_err(error_message)?;
         let mut fenced = fenced(&object);
@@ -133,7 +134,8 @@ async fn until(
 }
 
 fn timeout_message(found: &GroupHandle, what: &str) -> String {
-    let (kind, name) = (&found.kind.kind, found.object.name_any());
+    let kind = &found.kind.kind;
+    let name = found.object.name_any();
     format!(
         "{what} within {} s; check that the operator is running, and see `kubectl describe {kind} {name} -n {}`",
         TIMEOUT.as_secs(),

@@ -320,7 +320,8 @@ fn mount_key(
 }
 
 fn mount(container: &mut Container, volumes: &mut Vec<Volume>, volume: Volume, directory: &str) {
-    let (name, mount_path) = (volume.name.clone(), directory.to_owned());
+    let name = volume.name.clone();
+    let mount_path = directory.to_owned();
     let mount = VolumeMount { name, mount_path, ..VolumeMount::default() };
     container.volume_mounts.get_or_insert_default().push(mount);
     volumes.push(volume);

@@ -95,7 +95,8 @@ fn place(group: &Group, member: &Member, spec: &mut PodSpec) {
 
 /// Makes the pod require or prefer the zone of its member.
 fn assign_zone(zones: &Zones, member: &Member, spec: &mut PodSpec) {
-    let (key, zone) = (ZONE_LABEL.to_owned(), zones.of(member).to_owned());
+    let key = ZONE_LABEL.to_owned();
+    let zone = zones.of(member).to_owned();
     if zones.is_required {
         spec.node_selector.get_or_insert_default().insert(key, zone);
         return;

@@ -47,8 +47,9 @@ pub fn pressure(desired: &DesiredState, observed: &ObservedState) -> Ordering {
 
 /// Records another number of shards. The next round derives the members from it.
 pub(super) fn scale(cx: &PlanContext<'_>) -> Option<Step> {
-    let (policies, memory, since) =
-        (&cx.desired.policies, &cx.observed.memory, cx.observed.pressure_since);
+    let policies = &cx.desired.policies;
+    let memory = &cx.observed.memory;
+    let since = cx.observed.pressure_since;
     let save = |autoscaled_shards| {
         (autoscaled_shards != memory.autoscaled_shards)
             .then(|| Step::SaveState(PlannerState { autoscaled_shards, ..memory.clone() }))

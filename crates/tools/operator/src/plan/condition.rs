@@ -27,7 +27,7 @@ pub(super) fn condition_if(
     reason: &'static str,
     message: Option<String>,
 ) -> Condition {
-    let (holds, reason) =
-        (message.is_some(), if message.is_some() { reason } else { "AsItShouldBe" });
+    let holds = message.is_some();
+    let reason = if message.is_some() { reason } else { "AsItShouldBe" };
     Condition { kind, holds, reason, message: message.unwrap_or_default() }
 }

@@ -233,8 +233,11 @@ impl<'a> PlanContext<'a> {
             )));
         }
         if !self.is_primary(name) || is_alone {
-            let (pod, uid) = (name.to_owned(), pod.uid.clone());
-            return Some(Step::Evict { pod, uid, why: why.to_owned() });
+            return Some(Step::Evict {
+                pod: name.to_owned(),
+                uid: pod.uid.clone(),
+                why: why.to_owned(),
+            });
         }
         Some(self.switch_over(name, why))
     }

@@ -230,7 +230,8 @@ impl Shard<'_> {
         if voter.id == status.id {
             return Some(self.cx.switch_over(self.primary.name, "the group is scaling down"));
         }
-        let (pod, id) = (pod_of(voter).to_owned(), voter.id.clone());
+        let pod = pod_of(voter).to_owned();
+        let id = voter.id.clone();
         Some(Step::Lossless(VoterChange::Remove { at: self.at(), pod, id }))
     }
 

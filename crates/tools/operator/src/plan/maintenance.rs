@@ -27,14 +27,16 @@ pub(super) fn record_update(cx: &PlanContext<'_>, name: &str) -> Option<Step> {
     {
         return None;
     }
-    let (memory, version) = (&cx.observed.memory, &cx.desired.templates.version);
+    let memory = &cx.observed.memory;
+    let version = &cx.desired.templates.version;
     let earlier = memory.updated.1.iter().filter(|_| memory.updated.0 == *version);
     let updated = (version.clone(), earlier.cloned().chain([name.to_owned()]).collect());
     Some(Step::SaveState(PlannerState { updated, ..memory.clone() }))
 }
 
 fn awaits_update(cx: &PlanContext<'_>, name: &str) -> bool {
-    let (templates, (version, names)) = (&cx.desired.templates, &cx.observed.memory.updated);
+    let templates = &cx.desired.templates;
+    let (version, names) = &cx.observed.memory.updated;
     let has_changed = cx
         .desired
         .former

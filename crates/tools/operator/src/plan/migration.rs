@@ -63,12 +63,14 @@ fn protect(cx: &PlanContext<'_>, name: &str) -> Option<Step> {
 
 /// Completes a move whose server has become a primary, and reverts one that is no longer safe or cannot succeed.
 pub(super) fn supervise(cx: &PlanContext<'_>) -> Option<Step> {
-    let (memory, class) = (&cx.observed.memory, &cx.desired.volumes.class);
+    let memory = &cx.observed.memory;
+    let class = &cx.desired.volumes.class;
     if memory.volumes.failed_class.is_some() && memory.volumes.failed_class != *class {
         return Some(save(memory.clone(), |state| state.failed_class = None));
     }
     let Some((name, previous)) = &memory.volumes.moving else { return supervise_temporary(cx) };
-    let (pod, assigned) = (cx.pod(name), assigned_claim(&memory.roster, name));
+    let pod = cx.pod(name);
+    let assigned = assigned_claim(&memory.roster, name);
     let has_left = mounted(cx, name) != Some(previous);
     if assigned.is_none() || has_left && cx.is_primary(name) {
         return Some(save(memory.clone(), |state| state.moving = None));

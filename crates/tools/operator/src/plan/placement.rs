@@ -60,7 +60,8 @@ fn stable_shards<'a>(cx: &PlanContext<'a>) -> Option<Vec<Shard<'a>>> {
 
 /// Records the shard that each pod serves, and updates its label. A shard retains a number that one of its pods has.
 pub(super) fn label(cx: &PlanContext<'_>) -> Option<Step> {
-    let (shards, memory) = (stable_shards(cx)?, &cx.observed.memory);
+    let shards = stable_shards(cx)?;
+    let memory = &cx.observed.memory;
     let number_of = |member: &Member| {
         memory.placement.shards.get(&member.name).copied().unwrap_or(member.shard)
     };
@@ -86,7 +87,8 @@ pub(super) fn label(cx: &PlanContext<'_>) -> Option<Step> {
 /// Balances the primaries over the zones of the manifest, and then over the nodes. An imbalance that does not endanger the
 /// majority is corrected only for nodes, and not outside the maintenance window.
 pub(super) fn balance(cx: &PlanContext<'_>) -> Option<Step> {
-    let (shards, policies) = (stable_shards(cx)?, &cx.desired.policies);
+    let shards = stable_shards(cx)?;
+    let policies = &cx.desired.policies;
     if policies.has_zones
         && critical(&shards, ZONE).is_some()
         && let Some(step) = relieve(&shards, "zone", ZONE, |_, _| true)

@@ -52,7 +52,8 @@ pub(super) fn record_members(cx: &PlanContext<'_>) -> Option<Step> {
         });
         let (name, claim) = led.max_by_key(|(_, claim)| claim.turn)?;
         let place = claim.server.rsplit('-').next()?.parse().ok()?;
-        let (server, claim) = (claim.server.clone(), Some(name.clone()));
+        let server = claim.server.clone();
+        let claim = Some(name.clone());
         Some(Member { name: server, claim, place, ..Member::default() })
     };
     let last = if memory.has_begun || cx.desired.shards.is_some() || !cx.keeps_data() {
@@ -103,7 +104,8 @@ pub(super) fn make_pods(cx: &PlanContext<'_>) -> Option<Step> {
 
 /// Records the shared settings, which stay in effect if their config maps become invalid.
 pub(super) fn record_shared_settings(cx: &PlanContext<'_>) -> Option<Step> {
-    let (settings, memory) = (&cx.desired.policies.shared_settings, &cx.observed.memory);
+    let settings = &cx.desired.policies.shared_settings;
+    let memory = &cx.observed.memory;
     (*settings != memory.shared_settings).then(|| {
         Step::SaveState(PlannerState { shared_settings: settings.clone(), ..memory.clone() })
     })
@@ -146,6 +148,5 @@ pub(super) fn grow_claims(cx: &PlanContext<'_>) -> Option<Step> {
 }
 
 pub(super) fn remove(name: &str, pod: &Pod, why: &str, is_forced: bool) -> Step {
-    let (pod, uid) = (name.to_owned(), pod.uid.clone());
-    Step::Remove { pod, uid, why: why.to_owned(), is_forced }
+    Step::Remove { pod: name.to_owned(), uid: pod.uid.clone(), why: why.to_owned(), is_forced }
 }

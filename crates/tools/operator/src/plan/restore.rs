@@ -47,7 +47,8 @@ pub(super) fn obstacle(cx: &PlanContext<'_>) -> Option<String> {
 
 /// Deletes the restore pod when it has finished or no longer matches the manifest.
 pub(super) fn end(cx: &PlanContext<'_>) -> Option<Step> {
-    let (memory, desired) = (&cx.observed.memory, &cx.desired.restore);
+    let memory = &cx.observed.memory;
+    let desired = &cx.desired.restore;
     let restorer = cx.observed.restorer.as_ref();
     let has_begun = memory.restoring == RestorePhase::Begun;
     let is_over = match restorer {
@@ -69,7 +70,8 @@ pub(super) fn end(cx: &PlanContext<'_>) -> Option<Step> {
         () if desired.as_ref() != Some(template) => "the restore settings have changed",
         () => return None,
     };
-    let (pod, uid) = (name.clone(), uid.clone());
+    let pod = name.clone();
+    let uid = uid.clone();
     Some(Step::Remove { pod, uid, why: why.to_owned(), is_forced: false })
 }
 

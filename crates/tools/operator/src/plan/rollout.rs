@@ -52,7 +52,8 @@ pub(super) fn roll(cx: &PlanContext<'_>) -> Option<Step> {
         Some(((cx.is_primary(&member.name), serves, !member.is_witness, number), member, why))
     });
     let (_, member, why) = outdated.min_by_key(|(order, ..)| *order)?;
-    let (name, pod) = (&member.name, cx.pod(&member.name)?);
+    let name = &member.name;
+    let pod = cx.pod(&member.name)?;
     let is_voting = lossless::listed(cx, name).is_some_and(|voter| voter.is_in_sync());
     // Unhealthy old pods would wait for each other forever. They are still replaced one at a time.
     let is_spare = pod.stage != Stage::Ready

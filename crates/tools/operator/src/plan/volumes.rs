@@ -89,7 +89,8 @@ fn retained<'a>(cx: &PlanContext<'a>) -> Vec<&'a Claim> {
 
 /// Returns the PVC for a member that has none in the roster.
 pub(super) fn choose(cx: &PlanContext<'_>, name: &str) -> Option<String> {
-    let (first, memory) = (cx.desired.volumes.names.get(name)?, &cx.observed.memory);
+    let first = cx.desired.volumes.names.get(name)?;
+    let memory = &cx.observed.memory;
     let is_new = memory.roster.iter().all(|member| member.name != name);
     let is_reusable = |claim: &Claim| {
         claim.record.as_ref().is_none_or(|record| {
@@ -156,7 +157,8 @@ pub(super) fn assign(cx: &PlanContext<'_>) -> Option<Step> {
 
 /// Records on the PVCs of the members that they are in use, and where their data comes from.
 pub(super) fn record(cx: &PlanContext<'_>) -> Option<Step> {
-    let (memory, source) = (&cx.observed.memory, &cx.desired.volumes.restore_source);
+    let memory = &cx.observed.memory;
+    let source = &cx.desired.volumes.restore_source;
     let is_restored =
         source.is_some() && memory.has_begun && !awaits_backup(cx.desired, cx.observed);
     if is_restored && memory.volumes.restored_from.is_none() {

@@ -168,7 +168,8 @@ fn check_tiered_memory(
     pods: &[RunningPod],
     consent: &Consent,
 ) -> Result<(), Refusal> {
-    let (limit, usages) = (memory(new), pods.iter().filter_map(|pod| pod.usage));
+    let limit = memory(new);
+    let usages = pods.iter().filter_map(|pod| pod.usage);
     let used = usages.map(|one| one.bytes.saturating_sub(one.tier_bytes)).max();
     if tier(new) == 0 || limit >= memory(old) || used.is_some_and(|bytes| bytes <= limit) {
         return Ok(());

@@ -56,7 +56,8 @@ impl Parser<'_> {
         join: fn(Vec<Expression>) -> Expression,
         parse: fn(&mut Self) -> Parsed,
     ) -> Parsed {
-        let (first, mut rest) = (parse(self)?, Vec::new());
+        let first = parse(self)?;
+        let mut rest = Vec::new();
         while self.accept(token) {
             rest.push(parse(self)?);
         }
@@ -171,7 +172,8 @@ impl Parser<'_> {
 
     /// Parses a call, if one follows. The `receiver` of a method is its first argument.
     fn call(&mut self, receiver: Option<Expression>) -> Result<Option<Expression>, PathError> {
-        let (name, start) = (self.peek_while(is_name_byte), self.at);
+        let name = self.peek_while(is_name_byte);
+        let start = self.at;
         self.at += name.len();
         if name.is_empty() || !self.accept("(") {
             self.at = start;
@@ -188,7 +190,8 @@ impl Parser<'_> {
         let Some(relation) = relation.filter(|_| arguments.len() == 2) else {
             return Ok(Some(Expression::Call(Function::named(name), arguments)));
         };
-        let (right, left) = (arguments.remove(1), arguments.remove(0));
+        let right = arguments.remove(1);
+        let left = arguments.remove(0);
         self.comparison(left, relation, right).map(Some)
     }
 

@@ -9,7 +9,8 @@ fn payloads_of_redis_restore_the_same_series() {
         ("compressed", &include_bytes!("../../../samples/compressed.dump")[..]),
         ("uncompressed", include_bytes!("../../../samples/uncompressed.dump")),
     ] {
-        let (mut built, mut restored) = (node(), node());
+        let mut built = node();
+        let mut restored = node();
         let options = "retention 1000000 chunk_size 64 duplicate_policy max ignore 1 0.5";
         run_all(&mut built, &[&format!("ts.create {key} {options} encoding {key} labels host a")]);
         for i in 0..40 {
@@ -57,7 +58,8 @@ fn open_buckets_of_redis_are_continued() {
 #[test]
 fn rules_are_dumped_only_on_request() {
     for (has_links, compaction) in [(false, "[0, 3.5]"), (true, "[10, 4]")] {
-        let (mut source, mut target) = (node_with_rule(), node());
+        let mut source = node_with_rule();
+        let mut target = node();
         source.node().debug().set(DebugSwitch::DumpLinks, has_links);
         for key in ["a", "b"] {
             assert_eq!(target.restore(key, &source.dump(key)), "OK");

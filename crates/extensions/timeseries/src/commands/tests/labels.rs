@@ -59,9 +59,11 @@ fn key_permissions_apply() {
 #[test]
 fn the_index_matches_a_model() {
     for seed in 0..3 {
-        let (mut random, mut node) = (Random::from_seed(seed), node());
+        let mut random = Random::from_seed(seed);
+        let mut node = node();
         // The label of each series, by database and key.
-        let (mut model, mut db) = (BTreeMap::new(), 0);
+        let mut model = BTreeMap::new();
+        let mut db = 0;
         for _ in 0..60 {
             let [key, other, value] = [5, 5, 2].map(|bound| random.below(bound));
             let old = model.get(&(db, key)).copied();

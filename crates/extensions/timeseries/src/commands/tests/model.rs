@@ -35,14 +35,17 @@ fn aggregated(model: &Model, aggregate: Aggregate, duration: u64) -> Model {
 fn duplicate_policies_and_retention_match_a_model() {
     let policies = AGGREGATORS.iter().filter(|(name, _)| !["count", "range"].contains(name));
     for (seed, (policy, resolve)) in (0..).zip(policies) {
-        let (mut random, mut node, mut model) = (Random::from_seed(seed), node(), Model::new());
+        let mut random = Random::from_seed(seed);
+        let mut node = node();
+        let mut model = Model::new();
         run_all(
             &mut node,
             &[&format!("ts.create a retention 60 chunk_size 48 duplicate_policy {policy}")],
         );
         let start = |model: &Model| model.keys().last().map_or(0, |last| last.saturating_sub(60));
         for step in 0..150 {
-            let (at, value) = (step + random.below(80), random.below(1000));
+            let at = step + random.below(80);
+            let value = random.below(1000);
             let reply = if at < start(&model) {
                 "-ERR TSDB: Timestamp is older than retention".to_owned()
             } else {
@@ -54,7 +57,8 @@ fn duplicate_policies_and_retention_match_a_model() {
                 ("ts.revrange a - +", &shown(model.range(start(&model)..).rev())),
             ]);
         }
-        let (payload, mut other) = (node.dump("a"), node.another());
+        let payload = node.dump("a");
+        let mut other = node.another();
         assert_eq!(other.restore("a", &payload), "OK");
         assert_eq!(other.dump("a"), payload);
         node.check_replica();
@@ -64,7 +68,9 @@ fn duplicate_policies_and_retention_match_a_model() {
 #[test]
 fn rules_and_aggregations_match_a_model() {
     for (seed, (name, aggregate)) in (0..).zip(AGGREGATORS) {
-        let (mut random, mut node, mut model) = (Random::from_seed(seed), node(), Model::new());
+        let mut random = Random::from_seed(seed);
+        let mut node = node();
+        let mut model = Model::new();
         let duration = 2 + random.below(20);
         let rule = format!("ts.createrule a b aggregation {name} {duration}");
         run_all(
@@ -72,7 +78,8 @@ fn rules_and_aggregations_match_a_model() {
             &["ts.create a chunk_size 48 duplicate_policy last", "ts.create b", &rule],
         );
         for step in 0..150 {
-            let (at, value) = (2 * step + random.below(40), random.below(1000));
+            let at = 2 * step + random.below(40);
+            let value = random.below(1000);
             if random.one_in(8) {
                 let end = at + random.below(30);
                 model.retain(|other, _| !(at..=end).contains(other));

@@ -105,7 +105,8 @@ fn removed_members_and_groups_are_deleted() {
 #[test]
 fn included_file_is_unchanged_and_overridden_at_the_end() {
     let dir = tempfile::tempdir().unwrap();
-    let (main, part) = (dir.path().join("main.conf"), dir.path().join("part.conf"));
+    let main = dir.path().join("main.conf");
+    let part = dir.path().join("part.conf");
     let included = "sentinel monitor g 1.1.1.1 1 2\nsentinel parallel-syncs g 5\n";
     fs::write(&part, included).unwrap();
     let old = format!("sentinel parallel-syncs g 2\ninclude {}\n", part.display());

@@ -279,9 +279,11 @@ fn the_certificate_request_lists_no_ca() {
     let (mut server, client) = openssl.both_sides(openssl.pair("leaf"), "listed-ca.crt");
     // TLS 1.2 does not encrypt the request.
     server.protocol_config.protocols = "TLSv1.2".into();
-    let ((one, plain), (far, other)) = (sockets(), sockets());
+    let (one, plain) = sockets();
+    let (far, other) = sockets();
     Connector::new(&client).unwrap().connect(other, None).unwrap().write(b"PING").unwrap();
-    let (mut hello, mut reply) = (Vec::with_capacity(4096), Vec::with_capacity(4096));
+    let mut hello = Vec::with_capacity(4096);
+    let mut reply = Vec::with_capacity(4096);
     far.read(&mut hello).unwrap();
     plain.write(&hello).unwrap();
     Acceptor::new(&server).unwrap().accept(one).unwrap().read(&mut Vec::new()).unwrap();
@@ -296,7 +298,8 @@ fn a_damaged_certificate_is_never_accepted() {
     openssl.issue("root", "", &format!("{CA} nameConstraints=permitted;DNS:a"), "");
     openssl.issue("leaf", "root", "subjectAltName=DNS:a,URI:b://c keyUsage=digitalSignature", "");
     let store = files::authorities(&openssl.trusting("root.crt"), RSA_BITS_MIN).unwrap();
-    let (intact, mut random) = (der(&openssl, "leaf"), Random::from_seed(1));
+    let intact = der(&openssl, "leaf");
+    let mut random = Random::from_seed(1);
     for at in (0..intact.len()).cycle().take(3 * intact.len()) {
         let mut damaged = intact.clone();
         damaged[at] ^= 1 << random.below(8);

@@ -6,7 +6,8 @@ use super::openssl::{CA, LEAF, OpenSsl};
 
 /// Returns the error that loading the pair gives, or "" after a successful handshake with it.
 fn load(openssl: &OpenSsl, certificate: &str, key: &str, password: &str, ca_file: &str) -> String {
-    let (certificate, key) = (openssl.path(certificate), openssl.path(key));
+    let certificate = openssl.path(certificate);
+    let key = openssl.path(key);
     let pair = Pair { certificate, key, password: password.into() };
     let (server, client) = openssl.both_sides(pair, ca_file);
     if let Err(error) = Acceptor::new(&server) {

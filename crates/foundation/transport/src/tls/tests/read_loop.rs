@@ -68,7 +68,8 @@ impl Harness {
         };
         let ca = Authority::new("ca").unwrap();
         let issued = ca.issue("server", &["localhost"], Lifetime::Unlimited).unwrap();
-        let (certificate, key) = (write("crt", &issued.certificate), write("key", &issued.key));
+        let certificate = write("crt", &issued.certificate);
+        let key = write("key", &issued.key);
         let authorities =
             Authorities { file: Some(write("ca", ca.certificate())), directory: None };
         let client =
@@ -98,7 +99,8 @@ impl Harness {
                 server.unwrap().into(),
             )
         });
-        let (acceptor, connector) = (Acceptor::new(&server), Connector::new(&client));
+        let acceptor = Acceptor::new(&server);
+        let connector = Connector::new(&client);
         Harness { acceptor: acceptor.unwrap(), connector: connector.unwrap(), peers }
     }
 

@@ -140,10 +140,11 @@ fn restrict(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if args.left() > RULES_MAX || bytes > RULES_BYTES_MAX {
         return Err(refusal(&format!("more than {RULES_MAX} rules or {RULES_BYTES_MAX} bytes")));
     }
-    let (rule_context, rules) =
-        (cx.node.connections().accounts().rule_context(), args.arguments().collect::<Vec<_>>());
+    let rule_context = cx.node.connections().accounts().rule_context();
+    let rules = args.arguments().collect::<Vec<_>>();
     // The rules are parsed as those of a new user, which starts without permissions.
-    let (mut users, name) = (Users::new(&rule_context, b""), b"restriction");
+    let mut users = Users::new(&rule_context, b"");
+    let name = b"restriction";
     users.set(name, &rules, &rule_context).map_err(|error| refusal(&error.to_string()))?;
     if !users.get(name).is_some_and(|rules| cx.session.info.login.restrict(rules)) {
         return Err(refusal("it has too many restrictions"));
@@ -160,7 +161,8 @@ fn write_offset(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 
 fn forwarder(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     require_login(cx)?;
-    let (is_for_endpoint, polls) = (args.take_token("ENDPOINT"), args.take_token("POLL"));
+    let is_for_endpoint = args.take_token("ENDPOINT");
+    let polls = args.take_token("POLL");
     args.end()?;
     if cx.session.info.has(ClientFlag::Endpoint) || !cx.session.subscriptions.is_empty() {
         return Err(CommandError::text(

@@ -87,7 +87,8 @@ fn get_name(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
 }
 
 fn set_info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (attribute, value) = (args.bytes()?, args.bytes()?);
+    let attribute = args.bytes()?;
+    let value = args.bytes()?;
     let lower = attribute.to_ascii_lowercase();
     match &lower[..] {
         b"lib-name" | b"lib-ver" => check_name(value, &String::from_utf8_lossy(&lower))?,

@@ -333,7 +333,8 @@ mod tests {
     #[test]
     fn redirection_and_its_end() {
         let mut server = Server::new();
-        let (mut writer, receiver) = (server.other_session(), server.other_session());
+        let mut writer = server.other_session();
+        let receiver = server.other_session();
         let id = receiver.info.id;
         server.line(&format!("client tracking on redirect {id}"));
         server.check("client getredir", &format!(":{id}\r\n"));

@@ -28,16 +28,20 @@ fn check_slot(cx: &Context<'_>, routes: &Routes, slot: u16) -> CommandResult {
 }
 
 pub(super) fn scan(cx: &mut Context<'_>, cursor: u64, options: &Options<'_>) -> CommandResult {
-    let (slots, run_id) = (cx.node.data().slots(), cx.node.process().run_id());
+    let slots = cx.node.data().slots();
+    let run_id = cx.node.process().run_id();
     let fingerprint =
         values::murmur64(run_id.as_str().as_bytes(), 0) >> (u64::BITS - FINGERPRINT_BITS);
     let mut cursor = SlotCursor::of(cursor);
     if cursor.fingerprint != fingerprint {
         cursor = SlotCursor { slot: cursor.slot, position: 0, fingerprint };
     }
-    let (first, version, routes) = (cursor.slot, slots.version(), slots.routes());
+    let first = cursor.slot;
+    let version = slots.version();
+    let routes = slots.routes();
     check_slot(cx, &routes, first)?;
-    let (mut left, mut keys) = (options.scan.count, Vec::new());
+    let mut left = options.scan.count;
+    let mut keys = Vec::new();
     cx.keys.release();
     while left > 0
         && cursor.slot < SLOT_COUNT
@@ -70,9 +74,11 @@ fn read_page(
     count: u64,
     keys: &mut Vec<Value>,
 ) -> u64 {
-    let (db, slot) = (cx.keys.db, Slot(cursor.slot));
+    let db = cx.keys.db;
+    let slot = Slot(cursor.slot);
     let shard = cx.node.data().keyspace().lock(slot.shard());
-    let (mut after, mut examined) = ((cursor.position << DROPPED_BITS).checked_sub(1), 0);
+    let mut after = (cursor.position << DROPPED_BITS).checked_sub(1);
+    let mut examined = 0;
     loop {
         let found = shard.next_in_slot(db, slot, after, usize::try_from(count).unwrap_or(1) + 1);
         if found.is_empty() {

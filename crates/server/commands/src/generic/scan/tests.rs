@@ -4,7 +4,8 @@ use crate::harness::{Server, scan};
 use std::collections::BTreeSet;
 
 fn all(server: &mut Server, options: &str) -> Vec<String> {
-    let (mut cursor, mut keys) = (0, Vec::new());
+    let mut cursor = 0;
+    let mut keys = Vec::new();
     loop {
         let (next, more) = scan(server, cursor, options);
         keys.extend(more);

@@ -262,7 +262,8 @@ fn a_primary_may_go_beyond_the_limit() {
 fn setting_with_a_past_expiry_emits_set_and_delete_events() {
     let mut server = Server::new();
     let (_listener, mailbox) = listener(&server);
-    let (both, emptied) = (&["0 hset h", "0 hdel h"][..], &["0 hset h", "0 hdel h", "0 del h"][..]);
+    let both = &["0 hset h", "0 hdel h"][..];
+    let emptied = &["0 hset h", "0 hdel h", "0 del h"][..];
     for (line, reply, expected) in [
         ("hsetex h pxat 1 fields 1 a 1", ":1\r\n", emptied),
         ("exists h", ":0\r\n", &[]),

@@ -76,7 +76,8 @@ fn authorize(cx: &Context<'_>, name: &str) -> CommandResult {
         return Err(CommandError::text("ERR acl-replication is disabled on this node"));
     }
     let request = engine::args::OwnedRequest::from_arguments([&b"acl"[..], name.as_bytes()]);
-    let (request, node) = (request.request(), cx.node);
+    let request = request.request();
+    let node = cx.node;
     let Some(command) = node.table().resolve(request) else { return Ok(()) };
     gates::check_permissions_of(&Admission { node, session: cx.session, command, request })
 }

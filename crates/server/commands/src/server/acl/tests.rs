@@ -332,7 +332,8 @@ fn words(name: &str, arity: i64, key: &str) -> Vec<String> {
 
 #[test]
 fn users_may_run_the_same_commands_as_in_redis() {
-    let (server, mut allowed) = (guide(), std::collections::BTreeMap::<&str, Vec<&str>>::new());
+    let server = guide();
+    let mut allowed = std::collections::BTreeMap::<&str, Vec<&str>>::new();
     let text = include_str!("redis-7.0.15-users.txt");
     let mut user = "";
     for word in text.lines().skip(1).flat_map(str::split_whitespace) {

@@ -106,7 +106,8 @@ fn legacy_range(keys: &[KeySpec]) -> (i64, i64, i64) {
         };
         let FindKeys::Range { last, step, .. } = spec.find else { continue };
         let number = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        let (index, step) = (number(index), number(step));
+        let index = number(index);
+        let step = number(step);
         let last = if last >= 0 { index + last } else { last };
         range = match range {
             None => Some((index, last, step)),

@@ -37,7 +37,8 @@ pub(super) fn list(
     let filter = if args.left() == 0 {
         Filter::All
     } else if args.left() == 3 && args.take_token("filterby") {
-        let (kind, value) = (args.bytes()?, args.bytes()?);
+        let kind = args.bytes()?;
+        let value = args.bytes()?;
         match kind.to_ascii_lowercase().as_slice() {
             b"module" => Filter::Module(value),
             b"aclcat" => Filter::Category(value.to_ascii_lowercase()),

@@ -39,7 +39,8 @@ fn configured_users(node: &Node) -> Option<Users> {
 }
 
 fn user_lines(node: &Node, users: &Users) -> UserLines {
-    let (accounts, settings) = (node.connections().accounts(), node.settings());
+    let accounts = node.connections().accounts();
+    let settings = node.settings();
     let usual = Users::new(&accounts.rule_context(), &settings.requirepass.get());
     let needs_no_line = users.default_user() == usual.default_user();
     let line = |user: &acl::User| [user.name(), b" ", &user.rules()].concat();

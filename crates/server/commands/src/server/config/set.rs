@@ -103,7 +103,8 @@ fn perform<'a>(
 }
 
 fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
-    let (node, settings) = (cx.node, cx.node.settings());
+    let node = cx.node;
+    let settings = cx.node.settings();
     match action {
         Action::Defragmentation => {
             if settings.activedefrag.get() && !node.memory().defrag().is_possible() {

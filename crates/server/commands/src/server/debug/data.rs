@@ -36,7 +36,8 @@ pub(super) fn digest(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResul
         let mut cold_dbs = Vec::new();
         let has_values = |db: DbId| matches!(db.kind(), DbKind::Client | DbKind::Staged);
         for (number, db) in shard.all_dbs().filter(|(db, _)| has_values(*db)) {
-            let (keys, mut cold) = (dbs.entry(number).or_default(), Vec::new());
+            let keys = dbs.entry(number).or_default();
+            let mut cold = Vec::new();
             for entry in db.iter() {
                 match entry.residence() {
                     Residence::Cold(value) => cold.push(value.detach()),
@@ -100,7 +101,8 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
             .reserve_if_large(usize::try_from(cold.entry().memory_bytes()).unwrap_or(usize::MAX))?;
     }
     // Include expired keys.
-    let (db, place) = (cx.keys.db, KeyLocation::of(key));
+    let db = cx.keys.db;
+    let place = KeyLocation::of(key);
     let shard = cx.keys.shard_at(place.shard()).ok_or(CommandError::NoSuchKey)?;
     shard.load(db, place.hash, key).map_err(|error| CommandError::unreadable(&error))?;
     let entry = shard
@@ -112,7 +114,8 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
     // Exclude the leading type byte and the trailer.
     let len = payload::dump(&mut encoder, image::saved(entry, cx.node.data_types())).len()
         - payload::FRAME_LEN;
-    let (access, place) = (entry.access(), std::ptr::from_ref(entry));
+    let access = entry.access();
+    let place = std::ptr::from_ref(entry);
     let idle_s = clock.idle_s(access);
     let mut line = format!(
         "Value at:{place:p} refcount:1 encoding:{encoding} serializedlength:{len} \
@@ -264,7 +267,9 @@ fn merge_previous(
 }
 
 pub(super) fn reload(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let (mut saves, mut flushes, mut merges) = (true, true, false);
+    let mut saves = true;
+    let mut flushes = true;
+    let mut merges = false;
     while args.left() > 0 {
         if args.take_token("nosave") {
             saves = false;

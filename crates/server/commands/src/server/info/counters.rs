@@ -10,7 +10,8 @@ pub(super) fn commands(info: &InfoContext<'_>, text: &mut String) {
         if calls + rejected + failed == 0 {
             continue;
         }
-        let (name, each) = (&command.full_name, ratio(usec, calls));
+        let name = &command.full_name;
+        let each = ratio(usec, calls);
         // Writing to a string cannot fail.
         let _ = write!(
             text,

@@ -7,7 +7,8 @@ use std::fmt::Write;
 /// Writes one line per extension, with the attributes that Redis reports for a module.
 pub(super) fn list(info: &InfoContext<'_>, text: &mut String) {
     for (extension, _) in info.node.data().extensions().iter() {
-        let (name, version) = (extension.name, extension.version);
+        let name = extension.name;
+        let version = extension.version;
         // Writing to a string cannot fail.
         let _ = write!(
             text,

@@ -77,7 +77,9 @@ pub(crate) fn section(node: &Node) -> String {
         let _ = write!(text, "lossless_{name}:{value}\r\n");
     }
     for (index, VoterStatus { voter, state, lag_bytes }) in status.voters.iter().enumerate() {
-        let (id, address, state) = (voter.id, &voter.address, state.as_str());
+        let id = voter.id;
+        let address = &voter.address;
+        let state = state.as_str();
         let _ = write!(
             text,
             "lossless_voter{index}:id={id},address={address},state={state},lag_bytes={lag_bytes}\r\n"

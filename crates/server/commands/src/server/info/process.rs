@@ -46,7 +46,8 @@ struct Reading {
 impl ProcessMemory {
     /// Returns the current memory. `client_bytes` is the memory of all connections.
     pub(super) fn current(node: &Node, client_bytes: u64) -> ProcessMemory {
-        let (at_us, balance) = (base::clock::monotonic_us(), balance());
+        let at_us = base::clock::monotonic_us();
+        let balance = balance();
         let activity = [node.data().changes(), node.memory().lazyfree().freed(), not_counted(node)];
         if let Some(last) = LAST.get()
             && at_us < last.at_us + REUSE_US

@@ -10,7 +10,8 @@ pub(super) const FIELDS: &[Field] = &[
     Always("region_enabled", |info| context::flag(info.node.services().peering().is_some())),
     When("region_name", |info| status(info).map(|_| info.node.settings().region_name.string())),
     When("region_peers", |info| {
-        let (settings, found) = (info.node.settings(), status(info)?.peers.len());
+        let settings = info.node.settings();
+        let found = status(info)?.peers.len();
         let listed = settings.region_peers.get().len();
         Some(if settings.replicaof_names_a_region() { found } else { listed }.to_string())
     }),

@@ -198,8 +198,10 @@ fn standby_link(info: &InfoContext<'_>) -> Option<LinkReport> {
 /// `state=online`, so the names differ.
 fn standbys(info: &InfoContext<'_>, text: &mut String) {
     for (number, standby) in info.node.role().replication().state().standbys.iter().enumerate() {
-        let (address, state) = (HostPort::new(&standby.host, standby.port), standby.state.as_str());
-        let (offset, lag) = (standby.offset, standby.lag_seconds(info.now));
+        let address = HostPort::new(&standby.host, standby.port);
+        let state = standby.state.as_str();
+        let offset = standby.offset;
+        let lag = standby.lag_seconds(info.now);
         // Writing to a string cannot fail.
         let _ = write!(
             text,
@@ -219,8 +221,11 @@ fn untrusted_replicas(info: &InfoContext<'_>) -> Option<String> {
 /// Writes a line for each replica.
 fn replicas(info: &InfoContext<'_>, text: &mut String) {
     for (number, replica) in info.replication().replicas.iter().enumerate() {
-        let (host, port, state) = (&replica.host, replica.port, replica.state.as_str());
-        let (offset, lag) = (replica.offset, replica.lag_seconds(info.now));
+        let host = &replica.host;
+        let port = replica.port;
+        let state = replica.state.as_str();
+        let offset = replica.offset;
+        let lag = replica.lag_seconds(info.now);
         // Valkey 8 always reports the type, but scripts written for Redis parse everything after `lag=` as a number.
         let shows_type =
             !replica.is_online() || info.node.settings().dual_channel_replication_enabled.get();

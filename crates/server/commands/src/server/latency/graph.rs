@@ -21,7 +21,8 @@ fn age(seconds: u64) -> String {
 /// Renders the samples of `event` at the Unix time `now_s`.
 pub(super) fn draw(event: &str, series: &Series, now_s: u64) -> String {
     let values = || series.samples.iter().map(|sample| sample.latency_ms);
-    let (high, low) = (values().max().unwrap_or(0), values().min().unwrap_or(0));
+    let high = values().max().unwrap_or(0);
+    let low = values().min().unwrap_or(0);
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = writeln!(

@@ -12,7 +12,8 @@ fn groups_distribute_entries() {
     let of_s = |entries: &[String]| {
         format!("*1\r\n*2\r\n$1\r\ns\r\n*{}\r\n{}", entries.len(), entries.concat())
     };
-    let (first, second) = (entry("1-1", "a", "1"), entry("1-2", "a", "2"));
+    let first = entry("1-1", "a", "1");
+    let second = entry("1-2", "a", "2");
     let third = entry("2-0", "b", "3");
     check_all(
         &mut server,

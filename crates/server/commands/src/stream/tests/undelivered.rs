@@ -9,7 +9,8 @@ use values::stream::{Group, Limits, Stream, StreamId};
 
 /// Returns the payload of a stream with the entries 1 to 6, whose group `g` has read only 2 and 5.
 fn payload(dialect: rdb::Dialect) -> Vec<u8> {
-    let (mut stream, limits) = (Stream::default(), Limits { block_bytes: 0, block_entries: 2 });
+    let mut stream = Stream::default();
+    let limits = Limits { block_bytes: 0, block_entries: 2 };
     let id = |ms| StreamId::new(ms, 0);
     for ms in [2, 5, 6] {
         stream.add(id(ms), &[b"f", b"v"], limits).unwrap();
@@ -65,7 +66,8 @@ fn undelivered_entries_are_read_once_and_before_new_ones() {
         for command in server.logged_args() {
             replica.run(&command.iter().map(Vec::as_slice).collect::<Vec<_>>());
         }
-        let (mut copy, dump) = (server.another(), server.dump("s"));
+        let mut copy = server.another();
+        let dump = server.dump("s");
         copy.restore("s", &dump);
         for node in [&mut *server, &mut replica, &mut copy] {
             assert_eq!(ids(&node.line("xpending s g - + 9")), pending, "{lines:?}");

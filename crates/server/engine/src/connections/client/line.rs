@@ -17,8 +17,10 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
         (names.name.clone(), names.library.clone(), names.library_version.clone())
     };
     let size = |counter: &std::sync::atomic::AtomicUsize| counter.load(Ordering::Relaxed);
-    let (query, free) = (size(&client.query_buffer), size(&client.query_buffer_free));
-    let (queued, output) = (size(&client.queued_bytes), size(&client.output_bytes));
+    let query = size(&client.query_buffer);
+    let free = size(&client.query_buffer_free);
+    let queued = size(&client.queued_bytes);
+    let output = size(&client.output_bytes);
     let multi = match client.queued.load(Ordering::Relaxed) {
         u32::MAX => -1,
         count => i64::from(count),
@@ -26,7 +28,8 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
     let command = command.unwrap_or("NULL");
     let user = String::from_utf8_lossy(&client.login.name()).into_owned();
     // Split the output as Redis does, into the fixed buffer and the reply list.
-    let (held, more) = (output.min(REPLY_BUFFER_BYTES), output.saturating_sub(REPLY_BUFFER_BYTES));
+    let held = output.min(REPLY_BUFFER_BYTES);
+    let more = output.saturating_sub(REPLY_BUFFER_BYTES);
     let listed = size(&client.output_room);
     let mut text = String::new();
     // Writing to a string cannot fail.
@@ -49,8 +52,10 @@ pub fn describe(client: &ClientInfo, command: Option<&str>, out: &mut Vec<u8>) {
         redirect(client),
         if client.has(ClientFlag::Resp3) { 3 } else { 2 },
     );
-    let (id, fd) = (client.id, client.fd);
-    let (address, local) = (&client.address, &client.local_address);
+    let id = client.id;
+    let fd = client.fd;
+    let address = &client.address;
+    let local = &client.local_address;
     out.extend_from_slice(format!("id={id} addr={address} laddr={local} fd={fd} name=").as_bytes());
     out.extend_from_slice(&name);
     out.extend_from_slice(text.as_bytes());

@@ -58,7 +58,8 @@ impl Image for Array {
     }
 
     fn digest(array: &Array, begun: ValueDigest) -> ValueDigest {
-        let (mut digest, mut next) = (begun, 0);
+        let mut digest = begun;
+        let mut next = 0;
         for (index, element) in array.elements() {
             digest = match index - next {
                 gap @ ..=DIGESTED_GAP_MAX => {

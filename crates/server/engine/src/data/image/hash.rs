@@ -83,7 +83,8 @@ impl Image for Hash {
     }
 
     fn digest(hash: HashRef<'_>, mut digest: ValueDigest) -> ValueDigest {
-        let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut name = itoa::Buffer::new();
+        let mut text = itoa::Buffer::new();
         hash.each(|field, value, _| {
             digest = digest.unordered(&[field.bytes(&mut name), value.bytes(&mut text)]);
         });

@@ -55,7 +55,8 @@ impl Image for List {
     }
 
     fn digest(list: ListRef<'_>, begun: ValueDigest) -> ValueDigest {
-        let (mut buffer, mut digest) = (itoa::Buffer::new(), begun);
+        let mut buffer = itoa::Buffer::new();
+        let mut digest = begun;
         list.walk(0, |item| {
             digest = digest.part(item.bytes(&mut buffer));
             true

@@ -118,8 +118,8 @@ fn producers_image(state: &Producers) -> StreamProducers {
         messages: messages.map(|(message, id)| (message.to_vec(), pair(id))).collect(),
     });
     let producers = producers.filter(|producer| !producer.messages.is_empty()).collect();
-    let (Window { duration_s, messages_max }, (added, duplicates)) =
-        (state.window(), state.totals());
+    let Window { duration_s, messages_max } = state.window();
+    let (added, duplicates) = state.totals();
     StreamProducers { duration_s, messages_max, producers, added, duplicates }
 }
 
@@ -176,7 +176,8 @@ fn restore_released(built: &mut Group, image: &StreamGroup) {
     let saved = image.consumers.iter().filter(|consumer| consumer.name == UNNAMED_CONSUMER);
     let saved = saved.flat_map(|consumer| &consumer.pending).copied().map(id_of);
     let ids: Vec<StreamId> = saved.chain(unnamed.pending().iter().copied()).collect();
-    let (is_stand_in, mut has_released) = (unnamed.seen_at_ms() == 0, false);
+    let is_stand_in = unnamed.seen_at_ms() == 0;
+    let mut has_released = false;
     for id in ids {
         let Some(pending) = built.pending().get(&id) else { continue };
         if !pending.consumer.is_empty() || pending.released.is_some() {
@@ -255,7 +256,8 @@ impl Image for Stream {
     }
 
     fn digest(stream: &Stream, begun: ValueDigest) -> ValueDigest {
-        let (mut name, mut text) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let mut name = itoa::Buffer::new();
+        let mut text = itoa::Buffer::new();
         let mut digest = begun;
         for entry in stream.range(StreamId::MIN, StreamId::MAX) {
             digest = digest.part(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());

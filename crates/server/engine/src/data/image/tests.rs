@@ -269,7 +269,8 @@ fn a_value_in_parts_equals_the_value_in_one() {
         (array(&[1], 0), array(&[5], 6), array(&[1, 5], 6)),
         (set(&["a"]), LoadedValue::Unreadable("odd"), LoadedValue::Unreadable("odd")),
     ] {
-        let (mut leading, case) = (PartialValue::default(), format!("{all:?}"));
+        let mut leading = PartialValue::default();
+        let case = format!("{all:?}");
         leading.add(first, &limits);
         let joined = describe(leading.into_entry(b"k", last, None, &limits));
         assert_eq!(joined, describe(entry(b"k", all, None, &limits)), "{case}");

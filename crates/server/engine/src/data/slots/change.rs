@@ -24,7 +24,8 @@ impl Node {
     /// `source` is the lock guard of the state that `routes` was derived from. It is released once the table is in place,
     /// so that a table of a later state, such as one that pauses a migrating slot, is not overwritten.
     pub fn set_routes<Guard>(&self, routes: Routes, source: Guard) {
-        let (before, routes) = (self.data().slots().routes(), Arc::new(routes));
+        let before = self.data().slots().routes();
+        let routes = Arc::new(routes);
         if before == routes {
             return;
         }
@@ -40,7 +41,8 @@ impl Node {
 
     /// Like [`Node::set_routes`], for a caller that holds the exclusive keyspace lock.
     pub fn change_routes(&self, _exclusive: &Exclusive<'_>, routes: Routes) {
-        let (before, routes) = (self.data().slots().routes(), Arc::new(routes));
+        let before = self.data().slots().routes();
+        let routes = Arc::new(routes);
         if before != routes {
             self.data().slots().set(&routes);
             self.notify_route_change(&before, &routes);

@@ -80,7 +80,8 @@ impl Node {
         }
         // A batch is one hash range across all databases. It ends at the lowest hash at which a database reaches the
         // limit.
-        let (mut names, mut end) = (Vec::new(), u64::MAX);
+        let mut names = Vec::new();
+        let mut end = u64::MAX;
         for db in shard.dbs_of(DbOwner::Clients) {
             let some = shard.next_in_slot(db, slot, after, KEYS_MAX);
             if let Some((last, _)) = some.last().filter(|_| some.len() >= KEYS_MAX) {
@@ -90,7 +91,8 @@ impl Node {
         }
         names.retain(|(hash, ..)| *hash <= end);
         names.sort_unstable_by_key(|(hash, ..)| *hash);
-        let (mut is_last, mut through) = (end == u64::MAX, None);
+        let mut is_last = end == u64::MAX;
+        let mut through = None;
         let mut serializer = Serializer::new(self, encoder);
         for (hash, db, name) in names {
             // Keys that share a hash stay together.
@@ -123,8 +125,8 @@ impl Node {
         if self.data().reservations().holds(slot.shard()) {
             return Ok(None);
         }
-        let (mut pending, mut serializer) =
-            (Vec::from_iter(keys.clone()), Serializer::new(self, encoder));
+        let mut pending = Vec::from_iter(keys.clone());
+        let mut serializer = Serializer::new(self, encoder);
         while let Some(key) = pending.pop() {
             for db in shard.dbs_of(DbOwner::Clients) {
                 serializer.add(&shard, db, &key)?;

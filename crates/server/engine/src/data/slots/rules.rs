@@ -68,7 +68,8 @@ impl<'n> MovingKeys<'n> {
     /// Installs the rules. Only a replica may have found a key, which it has received from a primary that has not switched.
     /// Such keys are moved to their new shards, which scans all keys again.
     pub fn install(self, _exclusive: &Exclusive<'_>) {
-        let (keyspace, rules) = (self.node.data().keyspace(), &self.search.rules);
+        let keyspace = self.node.data().keyspace();
+        let rules = &self.search.rules;
         let moves = |key: &[u8]| Slot::under(rules, key) != Slot::of(key);
         let has_found = self.found().is_some();
         let mut moved = Vec::new();
@@ -87,7 +88,8 @@ impl<'n> MovingKeys<'n> {
         connections.tracking().invalidate_moved(connections.clients(), connections.loops(), moves);
         Slot::install_rules(rules);
         for (db, entry) in moved {
-            let (shard, hash) = (Keyspace::shard_of(entry.key()), Keyspace::hash(entry.key()));
+            let shard = Keyspace::shard_of(entry.key());
+            let hash = Keyspace::hash(entry.key());
             keyspace.lock(shard).insert(db, hash, entry);
         }
     }

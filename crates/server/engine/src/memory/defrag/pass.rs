@@ -59,7 +59,8 @@ pub(crate) fn run_now(node: &Node) {
     let defrag = node.memory().defrag();
     let Some(hints) = defrag.hints().filter(|_| defrag.is_urgent()) else { return };
     let run = || {
-        let (mut mover, mut pass) = (Mover::new(hints), Pass::default());
+        let mut mover = Mover::new(hints);
+        let mut pass = Pass::default();
         while !pass.step(node, &mut mover) {}
     };
     // A mover changes the allocator settings of its thread. Without a thread, the pass counts as futile.

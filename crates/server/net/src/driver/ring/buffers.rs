@@ -97,7 +97,8 @@ impl Buffers {
 
     /// Returns the first `len` bytes of a buffer that an event has reported.
     pub(super) fn bytes(&self, buffer: u16, len: usize) -> &[u8] {
-        let (at, len) = (usize::from(buffer % BUFFERS) * BUFFER_BYTES, len.min(BUFFER_BYTES));
+        let at = usize::from(buffer % BUFFERS) * BUFFER_BYTES;
+        let len = len.min(BUFFER_BYTES);
         // SAFETY: (1) the two limits above keep the range in bounds; (2) the mapping is zero-initialized; (3) the
         // kernel does not write to the buffer until it is recycled, which requires this borrow to have ended.
         unsafe { std::slice::from_raw_parts(self.memory.add(at), len) }

@@ -109,7 +109,8 @@ impl Writer {
         }
         tracing::info!("Started an AOF rewrite in the background");
         self.rewrite = Some(rewrite);
-        let (node, handle) = (Arc::clone(&self.node), Arc::clone(&self.handle));
+        let node = Arc::clone(&self.node);
+        let handle = Arc::clone(&self.handle);
         let directory = self.directory.clone();
         BaseFileJob { node, handle, directory, point, number, is_snapshot }.spawn();
     }

@@ -161,7 +161,8 @@ fn a_waiting_client_makes_the_sync_due() {
     let node = node(&MemoryDisk::default(), true);
     let mut writer = open_writer(&node);
     log(&node, 10);
-    let (now, end) = (base::clock::monotonic(), node.role().log().end());
+    let now = base::clock::monotonic();
+    let end = node.role().log().end();
     writer.write(now);
     writer = writer.sync_if_due(now);
     assert!(!node.persistence().append_only().is_durable(end));
@@ -181,7 +182,8 @@ fn an_inline_write_during_a_sync_is_acknowledged_but_not_durable() {
     let mut writer = open_writer(&node);
     node.persistence().append_only().set_writer(writer.handle.clone());
     log(&node, 10);
-    let (now, first) = (base::clock::monotonic(), node.role().log().end());
+    let now = base::clock::monotonic();
+    let first = node.role().log().end();
     writer.write(now);
     writer.slow_until = Millis(0);
     disk.hold_syncs(Some(".incr"));

@@ -86,8 +86,8 @@ fn a_missing_file_or_invalid_manifest_is_reported() {
 
 #[test]
 fn damage_before_the_timestamp_is_reported() {
-    let (valid, broken) =
-        (INCREMENT, INCREMENT.replace("*3", "?3").replace("1795867315", "1795867400"));
+    let valid = INCREMENT;
+    let broken = INCREMENT.replace("*3", "?3").replace("1795867315", "1795867400");
     let aof = AofDir::new([valid, &broken].concat().as_bytes());
     let (code, text) = aof.check(&["--truncate-to-timestamp", "1795867405"], "");
     assert!(code == 1 && text.ends_with("Use the --fix option to try fixing it.\n"), "{text}");

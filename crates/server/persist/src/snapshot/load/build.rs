@@ -185,7 +185,8 @@ impl<'a> Builder<'a> {
             engine::memory::usage::use_shared_arena();
         }
         let gathered = (0..SHARD_COUNT).map(|_| Vec::new()).collect();
-        let (counts, expiry) = (Counts::default(), MemberExpiry::default());
+        let counts = Counts::default();
+        let expiry = MemberExpiry::default();
         Builder {
             context,
             db: DbId::ZERO,

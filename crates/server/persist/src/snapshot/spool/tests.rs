@@ -72,7 +72,8 @@ fn each_chunk_contains_one_database() {
 
 #[test]
 fn excess_chunks_are_spilled_and_read_back() {
-    let (spool, disk) = (spool(), MemoryDisk::default());
+    let spool = spool();
+    let disk = MemoryDisk::default();
     for number in 0..20 {
         fill(&spool, u32::from(number % 2), number);
     }
@@ -134,7 +135,8 @@ fn dropping_the_spool_releases_backpressure() {
 #[test]
 fn no_disk_failure_loses_records_silently() {
     for call in 1.. {
-        let (spool, disk) = (spool(), MemoryDisk::default());
+        let spool = spool();
+        let disk = MemoryDisk::default();
         disk.set_fault(Some(Fault::From(call, io::ErrorKind::StorageFull)));
         (0..7).for_each(|number| fill(&spool, 0, number));
         spill_until(&spool, &disk, || spool.memory_bytes() <= LIMITS.spill_bytes);
@@ -159,7 +161,8 @@ fn no_disk_failure_loses_records_silently() {
 #[test]
 fn spill_failure_releases_backpressure() {
     for call in 1.. {
-        let (spool, disk) = (spool(), MemoryDisk::default());
+        let spool = spool();
+        let disk = MemoryDisk::default();
         disk.set_fault(Some(Fault::From(call, io::ErrorKind::StorageFull)));
         (0..9).for_each(|number| fill(&spool, 0, number));
         assert!(is_throttling(&spool));
@@ -194,7 +197,8 @@ fn records_over_the_limit_are_discarded_without_a_spill_file() {
 
 #[test]
 fn a_piece_that_cannot_be_read_back_is_an_error() {
-    let (spool, disk) = (spool(), MemoryDisk::default());
+    let spool = spool();
+    let disk = MemoryDisk::default();
     (0..6).for_each(|number| fill(&spool, 0, number));
     spill_until(&spool, &disk, || spool.memory_bytes() <= LIMITS.spill_bytes);
     disk.set_fault(Some(Fault::Once(1, io::ErrorKind::TimedOut)));
@@ -240,7 +244,8 @@ impl io::Seek for StalledFile {
 #[test]
 fn waits_for_a_chunk_that_is_being_spilled() {
     for arrives in [true, false] {
-        let (spool, stalls) = (spool(), Arc::new(StallControl::default()));
+        let spool = spool();
+        let stalls = Arc::new(StallControl::default());
         *spool.file.lock() =
             Some(Box::new(StalledFile(Arc::clone(&stalls), io::Cursor::default())));
         (0..6).for_each(|number| fill(&spool, 0, number));

@@ -41,7 +41,8 @@ impl Sink for Channel {
 pub(super) fn to_valkey(shared: &Shared, task: MigrationTask) -> Result<(), MigrationError> {
     let at = shared.machine.lock().other_end(task.name);
     let mut channel = Channel::connect(&shared.node, at, Login::of(&shared.node))?;
-    let (source, name) = (task.source.to_string(), task.name.to_string());
+    let source = task.source.to_string();
+    let name = task.name.to_string();
     let head =
         ["CLUSTER", "SYNCSLOTS", "ESTABLISH", "SOURCE", &source, "NAME", &name, "SLOTSRANGE"];
     let establish: Vec<String> = head.map(str::to_owned).into_iter().chain(ranges(&task)).collect();

@@ -28,7 +28,8 @@ impl LinkHistory {
 
     /// Returns `key` and all keys that are connected to it.
     pub(super) fn group(&self, key: &[u8]) -> BTreeSet<Box<[u8]>> {
-        let (mut group, mut pending) = (BTreeSet::from([key.into()]), vec![key]);
+        let mut group = BTreeSet::from([key.into()]);
+        let mut pending = vec![key];
         while let Some(member) = pending.pop() {
             for other in self.0.get(member).into_iter().flatten() {
                 if group.insert(other.clone()) {

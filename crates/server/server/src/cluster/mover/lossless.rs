@@ -18,7 +18,8 @@ const FORGOTTEN_ATTEMPTS: usize = 50;
 
 /// Runs a migration, or concludes one whose slots an earlier primary has released.
 pub(super) fn migrate(shared: &Shared, task: MigrationTask) -> Result<(), MigrationError> {
-    let (name, tenure) = (task.name, shared.node.role().barrier().tenure());
+    let name = task.name;
+    let tenure = shared.node.role().barrier().tenure();
     if ledger(shared, tenure)?.export(name).is_some() {
         return conclude(shared, tenure, name, None);
     }

@@ -73,9 +73,12 @@ mod tests {
             let keys: Vec<Box<[u8]>> =
                 (0..12).map(|number| format!("{{x}}{number}").into_bytes().into()).collect();
             let slot = Slot::of(b"x").0;
-            let (mut source, mut target) = (Values::new(), Values::new());
-            let (mut log, mut read) = (Vec::new(), 0);
-            let (mut copied, mut after) = (CopyProgress::default(), None);
+            let mut source = Values::new();
+            let mut target = Values::new();
+            let mut log = Vec::new();
+            let mut read = 0;
+            let mut copied = CopyProgress::default();
+            let mut after = None;
             let mut pick = |bound: u64| usize::try_from(random.below(bound)).unwrap();
             for step in 0..200 {
                 match pick(4) {

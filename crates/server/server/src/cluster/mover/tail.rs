@@ -34,7 +34,8 @@ impl Tail {
         };
         // Commands before this SELECT were written before any key was copied.
         log.force_select();
-        let (at, arguments) = (reader.position(), Arguments::new());
+        let at = reader.position();
+        let arguments = Arguments::new();
         Tail { reader, parser: Parser::new(), arguments, input: Vec::new(), at, db: 0 }
     }
 
@@ -60,7 +61,8 @@ impl Tail {
             let parsed = self.parser.parse(front, &LIMITS, &mut self.arguments);
             match parsed? {
                 Progress::Complete { consumed } => {
-                    let (bytes, ranges) = (self.arguments.bytes(front), self.arguments.ranges());
+                    let bytes = self.arguments.bytes(front);
+                    let ranges = self.arguments.ranges();
                     let request = Request::new(bytes, ranges);
                     if request.argument(0).eq_ignore_ascii_case(b"select") {
                         let db = std::str::from_utf8(request.argument(1)).ok();

@@ -83,7 +83,8 @@ impl<S: Sink> Target<S> {
     /// Sends a key.
     pub(super) fn restore(&mut self, serialized: &SerializedKey) -> Result<(), MigrationError> {
         let at = serialized.expire_at.map_or(0, |at| at.0).to_string();
-        let (key, payload) = (&*serialized.key, serialized.payload.as_slice());
+        let key = &*serialized.key;
+        let payload = serialized.payload.as_slice();
         self.send(
             serialized.db,
             &[&b"RESTORE"[..], key, at.as_bytes(), payload, b"REPLACE", b"ABSTTL"],

@@ -75,7 +75,8 @@ impl Channel {
             }
             error => MigrationError::ConnectPeer(at.clone(), error),
         })?;
-        let (address, fd) = (at.to_string(), link.inner().watch().fd.as_raw_fd());
+        let address = at.to_string();
+        let fd = link.inner().watch().fd.as_raw_fd();
         let origin = Origin { address, fd, primary: true, ..Origin::default() };
         Ok(Channel::new(node, &node.connections().clients().add(origin), link))
     }

@@ -93,7 +93,8 @@ fn handshake(shared: &Shared, channel: &mut Channel) -> Result<Role, MigrationEr
 pub(in crate::cluster) fn connect(shared: &Shared, name: RunId) -> Result<Channel, MigrationError> {
     // Both are read under one lock, so that the secret is sent only to the node that announced it.
     let machine = shared.machine.lock();
-    let (at, protocol) = (machine.other_end(name), machine.migration_protocol(name));
+    let at = machine.other_end(name);
+    let protocol = machine.migration_protocol(name);
     drop(machine);
     let MigrationProtocol::Redis(secret) = protocol else {
         return Err(MigrationError::NoSecret);
@@ -148,7 +149,8 @@ fn receive(
     main: &mut Channel,
     connect: impl Fn() -> Result<Channel, MigrationError>,
 ) -> Result<(), MigrationError> {
-    let (name, id) = (import.task.name.to_string(), import.task.target.to_string());
+    let name = import.task.name.to_string();
+    let id = import.task.target.to_string();
     main.call(&["CLUSTER", "SYNCSLOTS", "CONF", "NODE-ID", &id], "OK")?;
     let sync = ["CLUSTER", "SYNCSLOTS", "SYNC", &name].map(str::to_owned);
     let sync: Vec<String> = sync.into_iter().chain(ranges(&import.task)).collect();

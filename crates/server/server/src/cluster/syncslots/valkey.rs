@@ -57,7 +57,9 @@ fn acknowledge(channel: &mut Channel) -> Result<(), MigrationError> {
 /// Returns the name of the migration, and the source's ID followed by the slot ranges. The options have no fixed order.
 fn parse_establish(request: Request<'_>) -> Option<(RunId, Vec<String>)> {
     let text = |argument: &[u8]| String::from_utf8_lossy(argument).into_owned();
-    let (mut name, mut source, mut ranges) = (None, None, Vec::new());
+    let mut name = None;
+    let mut source = None;
+    let mut ranges = Vec::new();
     let mut arguments = request.arguments().into_iter().skip(3).peekable();
     while let Some(option) = arguments.next() {
         match option.to_ascii_lowercase().as_slice() {

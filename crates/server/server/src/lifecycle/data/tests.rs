@@ -83,7 +83,8 @@ fn settings(dir: &Path, appends: bool) -> Settings {
 
 /// Creates the files of a stopped server, and a snapshot with this origin.
 fn lay_out(dir: &Path, file: AofState, origin: Origin) {
-    let (dump, aof_directory) = (dir.join("dump.rdb"), dir.join("appendonlydir"));
+    let dump = dir.join("dump.rdb");
+    let aof_directory = dir.join("appendonlydir");
     if origin != Origin::Absent {
         put(&dump, &snapshot("last"), -20);
     }
@@ -199,7 +200,8 @@ fn a_snapshot_is_restored_however_it_was_put_there_and_by_nothing_else() {
         ("rm -r *; cp -a $B/* .; mv $B/../foreign.rdb dump.rdb", Restored, Restored),
     ] {
         for (origin, expected) in [("last", of_last_save), ("earlier", of_another)] {
-            let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            let dir = tempfile::tempdir().unwrap();
+            let outside = tempfile::tempdir().unwrap();
             let backup = outside.path().join("backup");
             lay_out(dir.path(), AofState::Complete, Origin::LastSave);
             shell(dir.path(), outside.path(), "cp -a . $B/backup");

@@ -53,7 +53,8 @@ impl Driver {
         let (address, local, rejected_peer) = if let Some(path) = path {
             (format!("{path}:0"), format!("{path}:0"), None)
         } else {
-            let (peer, own) = (socket.peer()?, socket.local()?);
+            let peer = socket.peer()?;
+            let own = socket.local()?;
             let rejected_peer = Some(peer).filter(|peer| self.options.refuses(peer.ip()));
             (peer.to_string(), own.to_string(), rejected_peer)
         };
@@ -87,7 +88,8 @@ impl Driver {
             ..Session::default()
         };
         self.accounts.admit(&mut session);
-        let (parser, arguments) = (Parser::new(), Arguments::new());
+        let parser = Parser::new();
+        let arguments = Arguments::new();
         self.clients.insert(id, Client { connection, parser, arguments, session });
         Ok(())
     }

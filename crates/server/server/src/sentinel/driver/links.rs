@@ -28,9 +28,11 @@ pub(super) fn resolve_at_startup(
     names: BTreeSet<String>,
     signal: &Signal,
 ) -> Vec<(String, Lookup)> {
-    let ((sender, finished), deadline) = (mpsc::channel(), clock::monotonic() + STARTUP_WAIT);
+    let (sender, finished) = mpsc::channel();
+    let deadline = clock::monotonic() + STARTUP_WAIT;
     let start = |host: String| {
-        let (sender, signal) = (sender.clone(), signal.clone());
+        let sender = sender.clone();
+        let signal = signal.clone();
         let lookup = Lookup::start(&host, move || {
             // The receiver is gone if startup has continued.
             let _ = sender.send(());
@@ -161,7 +163,8 @@ impl Driver {
         let Some(state) = self.links.get_mut(&link).filter(|_| ready.readable) else {
             return Ok(());
         };
-        let (read, now) = (state.connection.read(READ_BYTES_MAX), clock::monotonic());
+        let read = state.connection.read(READ_BYTES_MAX);
+        let now = clock::monotonic();
         while let Some(value) = state.connection.next_reply(&mut state.decoder)? {
             self.machine.handle_reply(now, link, &encode::from_value(value));
         }

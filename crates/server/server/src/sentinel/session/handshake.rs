@@ -79,7 +79,8 @@ fn agreed(request: &mut Request<'_>) -> Result<(Protocol, Option<Vec<u8>>), Hand
         }
     };
     let mut rest = args.get(1..).unwrap_or_default();
-    let (mut credentials, mut name) = (None, None);
+    let mut credentials = None;
+    let mut name = None;
     while let Some(option) = rest.first() {
         match (option.to_ascii_lowercase().as_slice(), &rest[1..]) {
             (b"auth", [user, given, tail @ ..]) => {

@@ -172,7 +172,8 @@ fn command_lists_the_supported_commands() {
 fn open_discovery_leaves_changes_protected() {
     let config =
         UserConfig { password: "pw".into(), opens_discovery: Some(true), ..UserConfig::default() };
-    let (mut accounts, mut session) = (Accounts::new(config).unwrap(), session());
+    let mut accounts = Accounts::new(config).unwrap();
+    let mut session = session();
     accounts.admit(&mut session);
     for (line, verdict, reply) in [
         ("SENTINEL get-master-addr-by-name m", Verdict::Machine, ""),

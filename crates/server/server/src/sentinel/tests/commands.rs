@@ -65,7 +65,8 @@ fn connection_commands_get_the_replies_of_redis() {
 fn a_pause_delays_requests() {
     let fixture = Fixture::new();
     let handle = start(fixture.watching()).unwrap();
-    let (mut paused, mut other) = (TestClient::with(&handle), TestClient::with(&handle));
+    let mut paused = TestClient::with(&handle);
+    let mut other = TestClient::with(&handle);
     check(&mut paused, "CLIENT PAUSE 20;PING", "+OK;+PONG");
     check(
         &mut paused,

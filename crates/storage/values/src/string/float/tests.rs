@@ -129,7 +129,8 @@ proptest! {
     #[test]
     fn hexadecimal_doubles_are_exact(value in any::<f64>().prop_filter("finite", |f| f.is_finite())) {
         let bits = value.to_bits();
-        let (fraction, biased) = (bits & ((1 << 52) - 1), (bits >> 52) & 0x7ff);
+        let fraction = bits & ((1 << 52) - 1);
+        let biased = (bits >> 52) & 0x7ff;
         let (mantissa, exponent) = if biased == 0 { (fraction, -1074) } else { (fraction | 1 << 52, i64::try_from(biased).unwrap() - 1075) };
         let hex = Extended::parse(format!("0x{mantissa:x}p{exponent}").as_bytes());
         let decimal = Extended::parse(format!("{:e}", value.abs()).as_bytes());

@@ -20,7 +20,8 @@ pub(super) struct Elections {
 /// Starts that group, a group with a stopped and a replaced voter, and a primary without voters.
 pub(super) fn start(program: &Program, directory: &Path) -> Outcome<(Elections, [Site; 3])> {
     let start = |name, count| Site::start(program, directory, name, count, &["lossless yes"]);
-    let (restless, mut degraded) = (start("restless", 3)?, start("degraded", 5)?);
+    let restless = start("restless", 3)?;
+    let mut degraded = start("degraded", 5)?;
     for site in [&restless, &degraded] {
         Wire::open(site.port, super::ALL_MS, None)?.ok(&["LOSSLESS", "BOOTSTRAP"])?;
     }

@@ -18,7 +18,8 @@ pub struct Contents(Vec<(String, Value)>);
 impl Contents {
     /// Reads the keys of `families` from the server or cluster at `port`.
     pub fn read(port: u16, families: &[&Family]) -> Outcome<Contents> {
-        let (mut router, mut contents) = (Router::new(port), Vec::new());
+        let mut router = Router::new(port);
+        let mut contents = Vec::new();
         for tag in TAGS {
             let lines = families.iter().flat_map(|family| family.read);
             let mut commands: Vec<_> = lines.map(|line| expand(line, tag, 0)).collect();
@@ -47,7 +48,8 @@ impl Contents {
 /// Fails with an excerpt of both replies if they differ.
 pub fn same_reply(line: &str, expected: &Value, actual: &Value) -> Outcome {
     ensure(expected == actual, || {
-        let (expected, actual) = (shown(expected), shown(actual));
+        let expected = shown(expected);
+        let actual = shown(actual);
         let common = expected.chars().zip(actual.chars()).take_while(|(a, b)| a == b).count();
         let start = common.saturating_sub(EXCERPT);
         let excerpt = |text: &str| text.chars().skip(start).take(2 * EXCERPT).collect::<String>();

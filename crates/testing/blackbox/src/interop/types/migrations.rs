@@ -79,7 +79,8 @@ fn there_and_back(context: &CaseContext, mut source: Side, target: &Side, method
     }
     source.fill(STATIC_KEYS)?;
     Writer::create(source.port(), &families)?;
-    let (tool, traffic) = (Tool::new(context, &source, target), Traffic::new(source.port()));
+    let tool = Tool::new(context, &source, target);
+    let traffic = Traffic::new(source.port());
     let written = thread::scope(|scope| {
         let writer = scope.spawn(|| traffic.write(&families));
         let moved = move_in(&tool, &traffic, (&mut source, target), method)

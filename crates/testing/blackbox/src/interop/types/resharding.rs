@@ -27,7 +27,8 @@ pub fn under_writes(context: &CaseContext) -> Outcome {
     let nodes = cluster(context)?;
     let mut writer = Writer::create(nodes[0].port, &families)?;
     for (source, target, slots) in MIGRATIONS {
-        let (source, target) = (&nodes[source], &nodes[target]);
+        let source = &nodes[source];
+        let target = &nodes[target];
         writer.write_during(|| reshard(context, source, target, slots))?;
         shards::agree(&nodes)?;
     }

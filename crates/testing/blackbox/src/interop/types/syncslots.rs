@@ -49,7 +49,9 @@ static CORE: Family = Family {
 /// Then checks that slots with a type that the peer lacks stay where they are.
 pub fn there_and_back(context: &CaseContext) -> Outcome {
     let nodes = cluster(context)?;
-    let (peer, redoubt, replica) = (&nodes[0], &nodes[1], &nodes[2]);
+    let peer = &nodes[0];
+    let redoubt = &nodes[1];
+    let replica = &nodes[2];
     let mut families = vec![&CORE];
     for family in &FAMILIES {
         if peers::has_command(&mut connect(peer.port)?, family.command)? {
@@ -105,11 +107,12 @@ fn in_second_database(node: &Node, request: &[&str]) -> Outcome<String> {
 /// Starts a peer that owns all slots, and an empty Redoubt primary with a replica.
 fn cluster(context: &CaseContext) -> Outcome<Vec<Node>> {
     let mut nodes: Vec<Node> = Vec::new();
-    let (peer, redoubt) = (&context.redis, &context.redoubt);
+    let peer = &context.redis;
+    let redoubt = &context.redoubt;
     for (program, name) in [(peer, "peer"), (redoubt, "primary"), (redoubt, "replica")] {
         let bus = ports::free(1)?.to_string();
-        let (timeout, bus_port) =
-            (format!("cluster-node-timeout {LIMIT_MS}"), format!("cluster-port {bus}"));
+        let timeout = format!("cluster-node-timeout {LIMIT_MS}");
+        let bus_port = format!("cluster-port {bus}");
         let settings = ["cluster-enabled yes", "enable-debug-command yes", &timeout, &bus_port];
         let databases = (context.peer == Peer::Valkey9).then_some("cluster-databases 2");
         let settings: Vec<&str> = settings.into_iter().chain(databases).collect();

@@ -34,7 +34,8 @@ impl Router {
     pub fn send(&mut self, commands: &[Vec<String>]) -> Outcome<Vec<Value>> {
         let encode = |command: &Vec<String>| command.iter().cloned().map(Vec::from).collect();
         let encoded: Vec<Vec<Vec<u8>>> = commands.iter().map(encode).collect();
-        let (mut port, mut replies) = (self.first_port, Vec::new());
+        let mut port = self.first_port;
+        let mut replies = Vec::new();
         for _ in 0..REDIRECTIONS_MAX {
             let wire = match self.wires.entry(port) {
                 Entry::Occupied(entry) => entry.into_mut(),

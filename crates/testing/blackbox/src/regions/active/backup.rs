@@ -9,8 +9,10 @@ use harness::{run, wait, workspace};
 
 /// Backs up a region during a partition, with confirmed, unconfirmed and expired keys.
 pub(super) fn into_redis(program: &Program) -> Outcome {
-    let (redis, pair) = (Peer::Redis8.program()?, Regions::pair(program, "active-backup")?);
-    let (node, directory) = (pair.primary(0), workspace::scratch("active-backup-files")?);
+    let redis = Peer::Redis8.program()?;
+    let pair = Regions::pair(program, "active-backup")?;
+    let node = pair.primary(0);
+    let directory = workspace::scratch("active-backup-files")?;
     send_all(node, "INCRBY count 2; RPUSH list a; MSET doomed 1 expired 1; XADD log 2-1 f v")?;
     send_all(node, "XGROUP CREATE log g 0")?;
     pair.wait_until_confirmed()?;
@@ -22,7 +24,8 @@ pub(super) fn into_redis(program: &Program) -> Outcome {
     pair.partition(true, |_, _| true);
     send_all(node, "DEL doomed; INCR count; HSET hash f v; PEXPIRE expired 1")?;
     wait::retry("the key to expire", || expect(node, "EXISTS expired", "0"))?;
-    let (store, address) = (directory.join("store"), format!("127.0.0.1:{}", node.port));
+    let store = directory.join("store");
+    let address = format!("127.0.0.1:{}", node.port);
     run::output(program.command().args(["backup", "run"]).arg(&store).args([&address, "--once"]))?;
     let file = directory.join("dump.rdb");
     run::output(program.command().args(["backup", "restore"]).args([store, file]))?;

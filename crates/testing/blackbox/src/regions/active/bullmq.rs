@@ -20,7 +20,8 @@ const PHASE_JOBS: u64 = 1_000;
 /// Fails unless each job runs once, with its data.
 pub(super) fn jobs(program: &Program, scale_percent: u64) -> Outcome {
     workers::bullmq()?;
-    let (pair, count) = (Regions::pair(program, "active-bullmq")?, JOBS * scale_percent / 100);
+    let pair = Regions::pair(program, "active-bullmq")?;
+    let count = JOBS * scale_percent / 100;
     let directory = workspace::scratch("active-bullmq-programs")?;
     let start = |role: &str, region: usize| {
         let port = pair.primary(region).port.to_string();
@@ -29,7 +30,8 @@ pub(super) fn jobs(program: &Program, scale_percent: u64) -> Outcome {
         node.current_dir(workers::programs()).env("JOURNAL", &directory);
         Process::start(node, &directory.join(format!("{role}.log")))
     };
-    let (_worker, mut producer) = (start("worker", 1)?, start("producer", 0)?);
+    let _worker = start("worker", 1)?;
+    let mut producer = start("producer", 0)?;
     let phases = count.div_ceil(PHASE_JOBS);
     let logs = || format!("the logs are in {}", directory.display());
     for phase in 1..phases {
@@ -87,7 +89,8 @@ fn check(journal: &str, count: u64) -> Outcome {
     let (valid, invalid): (Vec<_>, Vec<_>) =
         journal.lines().partition(|data| expected.contains(*data));
     let distinct = valid.iter().collect::<BTreeSet<_>>().len();
-    let (missing, repeated) = (expected.len() - distinct, valid.len() - distinct);
+    let missing = expected.len() - distinct;
+    let repeated = valid.len() - distinct;
     ensure(invalid.is_empty() && missing == 0 && repeated == 0, || {
         format!(
             "of {count} jobs, {missing} did not run with their data; {} runs had empty or wrong data, and {repeated} were repeated",

@@ -105,7 +105,8 @@ fn paced_sets(port: u16, region: usize, rate: u64) -> Outcome<u64> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(Duration::from_millis(LIMIT_MS)))?;
-    let (mut batches, mut replies) = (batches.iter().cycle(), expected.clone());
+    let mut batches = batches.iter().cycle();
+    let mut replies = expected.clone();
     let count = each_millisecond(LOAD_MS, || {
         stream.write_all(batches.next().map_or(&[], Vec::as_slice))?;
         stream.read_exact(&mut replies)?;
@@ -116,7 +117,8 @@ fn paced_sets(port: u16, region: usize, rate: u64) -> Outcome<u64> {
 
 /// Calls `step` once for each millisecond of `duration_ms`, unless it is too slow. Returns the number of calls.
 fn each_millisecond(duration_ms: u64, mut step: impl FnMut() -> Outcome) -> Outcome<u64> {
-    let (start, mut count) = (clock::monotonic(), 0);
+    let start = clock::monotonic();
+    let mut count = 0;
     loop {
         match clock::monotonic().since(start).0 {
             elapsed_ms if elapsed_ms >= duration_ms => return Ok(count),
@@ -131,9 +133,11 @@ fn each_millisecond(duration_ms: u64, mut step: impl FnMut() -> Outcome) -> Outc
 
 /// Writes the time to the first region about every 2 ms, and returns how long each write took to become visible in the second.
 fn probe_lags(pair: &Regions) -> Outcome<Vec<u64>> {
-    let (mut source, mut target) = (pair.primary(0).wire()?, pair.primary(1).wire()?);
-    let (end_ms, mut in_flight, mut lags) =
-        (clock::monotonic().0 + LOAD_MS, VecDeque::new(), Vec::new());
+    let mut source = pair.primary(0).wire()?;
+    let mut target = pair.primary(1).wire()?;
+    let end_ms = clock::monotonic().0 + LOAD_MS;
+    let mut in_flight = VecDeque::new();
+    let mut lags = Vec::new();
     let mut probe = || -> Outcome<bool> {
         let now_ms = clock::monotonic().0;
         if now_ms < end_ms {
@@ -181,7 +185,8 @@ pub(super) fn saturated(program: &Program, scale_percent: u64) -> Outcome {
             }
             Ok(count)
         })?;
-        let ([primary, replica, writer, receiver], ratio) = (usage.cpu_us, usage.cpu_ratio());
+        let [primary, replica, writer, receiver] = usage.cpu_us;
+        let ratio = usage.cpu_ratio();
         println!(
             "| {name} | {primary:.2} | {replica:.2} | {writer:.2} | {receiver:.2} | {ratio:.1} |"
         );
@@ -266,8 +271,9 @@ pub(super) fn table(program: &Program, scale_percent: u64) -> Outcome {
             })?;
             Ok(count)
         })?;
-        let (ratio, link, [plain, _, writer, receiver]) =
-            (usage.cpu_ratio(), usage.link_bytes, usage.aof_bytes);
+        let ratio = usage.cpu_ratio();
+        let link = usage.link_bytes;
+        let [plain, _, writer, receiver] = usage.aof_bytes;
         let size = if size == 0 { String::new() } else { size.to_string() };
         println!(
             "| {name} | {size} | {count} | {ratio:.1} | {link:.0} | {plain:.0} | {writer:.0} | {receiver:.0} |"

@@ -39,7 +39,8 @@ impl Region {
             let port = self.nodes[index].port.to_string();
             move || monitored().filter(|found| *found == port)
         };
-        let (monitors_old, monitors_new) = (monitors(old), monitors(new));
+        let monitors_old = monitors(old);
+        let monitors_new = monitors(new);
         let set_timeout =
             |ms: &str| sentinel.query(&["SENTINEL", "SET", GROUP, "down-after-milliseconds", ms]);
         wait::until("Sentinel to discover the replica", LIMIT_MS, monitors_old)?;
@@ -119,7 +120,8 @@ impl Regions {
             let mut group =
                 Deployment::launch(program, &directory.join(format!("r{region}")), &options)?;
             topologies.extend((size > 1).then(|| group.topology.clone()));
-            let (nodes, sentinel) = (std::mem::take(&mut group.nodes), group.sentinel_nodes.pop());
+            let nodes = std::mem::take(&mut group.nodes);
+            let sentinel = group.sentinel_nodes.pop();
             deployment.regions.push(Region { nodes, primary: 0, sentinel });
         }
         topologies.iter().try_for_each(Topology::form)?;
@@ -167,8 +169,8 @@ impl Regions {
         self.reconnect();
         (0..self.regions.len()).try_for_each(|region| self.confirm(region))?;
         let healed = wait::until("equal digests", LIMIT_MS, || {
-            let (now, nodes) =
-                (clock::monotonic(), self.regions.iter().flat_map(|region| &region.nodes));
+            let now = clock::monotonic();
+            let nodes = self.regions.iter().flat_map(|region| &region.nodes);
             let digests: Vec<_> =
                 nodes.map(|node| node.query(&["DEBUG", "DIGEST"]).ok()).collect::<Option<_>>()?;
             digests.windows(2).all(|pair| pair[0] == pair[1]).then_some(now)

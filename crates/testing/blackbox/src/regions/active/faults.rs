@@ -55,8 +55,9 @@ impl Run {
         self.deployment.wait_until_confirmed()?;
         for round in 0..rounds {
             self.round = round;
-            let (creator, deleter, victim) =
-                (self.any_region(), self.any_region(), self.any_region());
+            let creator = self.any_region();
+            let deleter = self.any_region();
+            let victim = self.any_region();
             send(
                 self.deployment.primary(creator),
                 (0..BATCH).map(|key| format!("SET doomed:{round}:{key} v")),
@@ -83,9 +84,10 @@ impl Run {
         }
         self.deployment.wait_until_confirmed()?;
         self.healing_ms.sort_unstable();
-        let (median, longest) =
-            (self.healing_ms.get(self.healing_ms.len() / 2), self.healing_ms.last());
-        let (median, longest) = (median.unwrap_or(&0), longest.unwrap_or(&0));
+        let median = self.healing_ms.get(self.healing_ms.len() / 2);
+        let longest = self.healing_ms.last();
+        let median = median.unwrap_or(&0);
+        let longest = longest.unwrap_or(&0);
         println!(
             "{rounds} rounds: equal {median} ms after healing, at most {longest} ms (target: 2000 ms)"
         );
@@ -94,8 +96,9 @@ impl Run {
 
     /// Partitions one region from the others, or interrupts a single path.
     fn interrupt(&mut self) {
-        let (region, closes, is_partial) =
-            (self.any_region(), self.random.one_in(2), self.random.one_in(3));
+        let region = self.any_region();
+        let closes = self.random.one_in(2);
+        let is_partial = self.random.one_in(3);
         let next = (region + 1) % self.deployment.regions.len();
         self.deployment.partition(closes, |from, to| {
             if is_partial { (from, to) == (region, next) } else { from == region || to == region }
@@ -146,7 +149,8 @@ impl Run {
     fn write(&mut self, region: usize, is_safe: bool) -> Outcome {
         let (batch, amount) = if is_safe { (self.safe, 1) } else { (self.at_risk, AT_RISK) };
         *(if is_safe { &mut self.safe } else { &mut self.at_risk }) += 1;
-        let (kind, random) = (if is_safe { "safe" } else { "risky" }, &mut self.random);
+        let kind = if is_safe { "safe" } else { "risky" };
+        let random = &mut self.random;
         let commands = (0..BATCH).flat_map(|key| {
             let other = random.below(10);
             let contended = match random.below(6) {
@@ -166,7 +170,8 @@ impl Run {
 
     /// Checks the first region, which the others equal.
     fn check(&self) -> Outcome {
-        let (node, round) = (self.deployment.primary(0), self.round);
+        let node = self.deployment.primary(0);
+        let round = self.round;
         let number = |arguments: &[&str]| -> Outcome<u64> {
             node.query(arguments)?
                 .parse()
@@ -183,7 +188,8 @@ impl Run {
             })?;
         }
         for arguments in [["SCARD", "set:safe"], ["LLEN", "list:safe"]] {
-            let (len, expected) = (number(&arguments)?, self.safe * BATCH);
+            let len = number(&arguments)?;
+            let expected = self.safe * BATCH;
             ensure(len == expected, || {
                 format!("round {round}: {arguments:?} is {len} instead of {expected}")
             })?;

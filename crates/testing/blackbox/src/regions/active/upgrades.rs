@@ -123,10 +123,13 @@ pub(super) fn files(program: &Program, previous: Option<&Program>) -> Outcome {
 /// Restarts one region after the other with `program`, while a client writes to each.
 pub(super) fn rolling(program: &Program, previous: Option<&Program>) -> Outcome {
     with_each_pair(previous, "active-upgrade-rolling", |pair| {
-        let (is_done, counts) = (AtomicBool::new(false), [0, 0].map(AtomicU64::new));
+        let is_done = AtomicBool::new(false);
+        let counts = [0, 0].map(AtomicU64::new);
         let acknowledged = thread::scope(|scope| {
             let writers = [0, 1].map(|region| {
-                let (port, count, is_done) = (pair.primary(region).port, &counts[region], &is_done);
+                let port = pair.primary(region).port;
+                let count = &counts[region];
+                let is_done = &is_done;
                 scope.spawn(move || write_until(is_done, port, count))
             });
             let upgraded = upgrade_in_turn(pair, program, &counts);
@@ -176,11 +179,12 @@ fn upgrade_in_turn(pair: &mut Regions, program: &Program, counts: &[AtomicU64; 2
 
 /// Writes to the server at `port` through its restart. Returns the names of the acknowledged writes, in order.
 fn write_until(is_done: &AtomicBool, port: u16, count: &AtomicU64) -> Vec<String> {
-    let (mut acknowledged, mut wire) = (Vec::<String>::new(), None);
+    let mut acknowledged = Vec::<String>::new();
+    let mut wire = None;
     for number in (0_u64..).take_while(|_| !is_done.load(SeqCst)) {
         wait::pause(Duration::from_millis(1));
-        let (name, last) =
-            (format!("{port}:{number}"), acknowledged.last().map_or("", String::as_str));
+        let name = format!("{port}:{number}");
+        let last = acknowledged.last().map_or("", String::as_str);
         wire = wire.or_else(|| Wire::open(port, REPLY_MS, None).ok());
         wire.take_if(|wire| wire.ok(&["EVAL", WRITE, "0", &name, last]).is_err());
         if wire.is_some() {
@@ -196,7 +200,8 @@ fn check_writes(node: &Node, acknowledged: &[Vec<String>]) -> Outcome {
     let names = |arguments: &[&str]| -> Outcome<BTreeSet<String>> {
         Ok(node.wire()?.ok(arguments)?.items().iter().map(ValueExt::text).collect())
     };
-    let (listed, latest) = (names(&["LRANGE", "list", "0", "-1"])?, names(&["KEYS", "latest:*"])?);
+    let listed = names(&["LRANGE", "list", "0", "-1"])?;
+    let latest = names(&["KEYS", "latest:*"])?;
     let lost = acknowledged.iter().flatten().filter(|name| !listed.contains(*name)).count();
     ensure(lost == 0, || format!("{lost} acknowledged writes are lost"))?;
     for line in ["GET count", "LLEN list", "SCARD set"] {

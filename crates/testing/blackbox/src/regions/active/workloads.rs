@@ -80,7 +80,8 @@ pub(super) const WORKLOADS: [Workload; 12] = [
         sizes: &[20_000, 200_000],
         prepare: |row| row.fill("HSET", |row, number| format!("field:{number} {}", row.text(32))),
         step: |row| {
-            let (field, value) = (row.random.below(row.size), row.text(32));
+            let field = row.random.below(row.size);
+            let value = row.text(32);
             vec![format!("HSET {} field:{field} {value}", row.key)]
         },
     },
@@ -95,7 +96,8 @@ pub(super) const WORKLOADS: [Workload; 12] = [
         sizes: &[100, 1_000],
         prepare: |row| vec![row.document()],
         step: |row| {
-            let (field, value) = (row.random.below(row.size), row.text(24));
+            let field = row.random.below(row.size);
+            let value = row.text(24);
             vec![format!("JSON.SET {} $.field{field} \"{value}\"", row.key)]
         },
     },
@@ -119,7 +121,8 @@ pub(super) const WORKLOADS: [Workload; 12] = [
             vec![format!("SET {} {bytes}", row.key)]
         },
         step: |row| {
-            let (offset, bit) = (row.random.below(row.size * 8), row.random.below(2));
+            let offset = row.random.below(row.size * 8);
+            let bit = row.random.below(2);
             vec![format!("SETBIT {} {offset} {bit}", row.key)]
         },
     },

@@ -20,20 +20,23 @@ const ROUND_BATCHES: u64 = 100;
 pub(super) fn measure(program: &Program, dir: &Path, rounds: usize) -> Outcome<String> {
     let [active, passive] = Site::pair(program, dir, false)?;
     passive.catch_up_with(&active)?;
-    let (source, standby) =
-        (&active.nodes[active.primaries()[0]], &passive.nodes[passive.primaries()[0]]);
+    let source = &active.nodes[active.primaries()[0]];
+    let standby = &passive.nodes[passive.primaries()[0]];
     let offset = || source.info("replication", "master_repl_offset").parse::<u64>();
     let traffic = || active.proxies.iter().map(Proxy::forwarded_bytes).sum::<u64>();
-    let (before, batches, began) =
-        ((offset()?, traffic()), rounds as u64 * ROUND_BATCHES, clock::monotonic());
+    let before = (offset()?, traffic());
+    let batches = rounds as u64 * ROUND_BATCHES;
+    let began = clock::monotonic();
     let (acknowledged, arrived) = thread::scope(|scope| {
         let reader = scope.spawn(|| read(standby, batches));
         (write(source, batches), reader.join().unwrap_or_else(|_| Err(Failure::new("a panic"))))
     });
-    let (acknowledged, arrived) = (acknowledged?, arrived?);
+    let acknowledged = acknowledged?;
+    let arrived = arrived?;
     let took = acknowledged.last().map_or(1, |last| last.since(began).0.max(1));
     passive.catch_up_with(&active)?;
-    let (stream, traffic) = (offset()? - before.0, traffic() - before.1);
+    let stream = offset()? - before.0;
+    let traffic = traffic() - before.1;
     ensure(traffic < stream, || format!("the link carried {traffic} bytes for {stream}"))?;
     let mut lags: Vec<u64> =
         arrived.iter().zip(acknowledged).map(|(at, sent)| at.since(sent).0).collect();
@@ -48,7 +51,9 @@ pub(super) fn measure(program: &Program, dir: &Path, rounds: usize) -> Outcome<S
 
 /// Writes paced batches that end with their number, and returns when each was acknowledged.
 fn write(source: &Node, batches: u64) -> Outcome<Vec<Millis>> {
-    let (mut wire, began, mut acknowledged) = (source.wire()?, clock::monotonic(), Vec::new());
+    let mut wire = source.wire()?;
+    let began = clock::monotonic();
+    let mut acknowledged = Vec::new();
     for batch in 1..=batches {
         let set = |key: String| vec!["SET".to_owned(), key, batch.to_string()];
         let keys = (1..BATCH_WRITES)
@@ -63,7 +68,8 @@ fn write(source: &Node, batches: u64) -> Outcome<Vec<Millis>> {
 
 /// Returns when each batch became visible on the standby primary.
 fn read(standby: &Node, batches: u64) -> Outcome<Vec<Millis>> {
-    let (mut wire, mut arrived) = (standby.wire()?, Vec::new());
+    let mut wire = standby.wire()?;
+    let mut arrived = Vec::new();
     while (arrived.len() as u64) < batches {
         let newest = wait::closely("the next batch", LIMIT_MS, || {
             let number: usize = wire.ok(&["GET", "batch"]).ok()?.text().parse().ok()?;

@@ -25,7 +25,9 @@ const DISASTER_MS_MAX: u64 = 700;
 pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<String> {
     let [mut active, mut passive] = Site::pair(program, dir, true)?;
     let old = Writes::fill(&active.ports(), "old", OLD_KEYS)?;
-    let (mut random, mut oldest_lost, mut slowest) = (Random::from_seed(1), 0, 0);
+    let mut random = Random::from_seed(1);
+    let mut oldest_lost = 0;
+    let mut slowest = 0;
     for round in 0..rounds {
         passive.catch_up_with(&active)?;
         let writer = Writer::start(active.ports(), &format!("w{round}"));

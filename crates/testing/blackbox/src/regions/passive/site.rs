@@ -41,8 +41,8 @@ impl Site {
         };
         options.settings.push("repl-backlog-size 64mb".to_owned());
         let mut deployment = Deployment::start(program, dir, &options)?;
-        let (nodes, topology) =
-            (std::mem::take(&mut deployment.nodes), deployment.topology.clone());
+        let nodes = std::mem::take(&mut deployment.nodes);
+        let topology = deployment.topology.clone();
         let proxies = nodes
             .iter()
             .map(|node| Proxy::with_latency(node.port, LATENCY_MS))

@@ -61,7 +61,8 @@ impl Writes {
 
     /// Returns the times of the writes that the region with these ports does not have.
     pub(super) fn missing(&self, ports: &[u16]) -> Outcome<Vec<Millis>> {
-        let (mut router, mut missing) = (Router::new(ports.to_vec()), Vec::new());
+        let mut router = Router::new(ports.to_vec());
+        let mut missing = Vec::new();
         for (key, at) in &self.0 {
             let found = wait::until("a read", LIMIT_MS, || router.call(&["EXISTS", key]))?;
             missing.extend((found.text() != "1").then_some(*at));
@@ -91,11 +92,14 @@ pub(super) struct Writer {
 impl Writer {
     /// Starts writing keys that start with `prefix`.
     pub(super) fn start(ports: Vec<u16>, prefix: &str) -> Writer {
-        let (count, stops) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
-        let (written, is_over, prefix) =
-            (Arc::clone(&count), Arc::clone(&stops), prefix.to_owned());
+        let count = Arc::new(AtomicUsize::new(0));
+        let stops = Arc::new(AtomicBool::new(false));
+        let written = Arc::clone(&count);
+        let is_over = Arc::clone(&stops);
+        let prefix = prefix.to_owned();
         let thread = thread::spawn(move || {
-            let (mut router, mut writes) = (Router::new(ports), Vec::new());
+            let mut router = Router::new(ports);
+            let mut writes = Vec::new();
             while !is_over.load(SeqCst) {
                 let key = format!("{prefix}:{}", writes.len());
                 if router.call(&["SET", &key, "value"]).is_some() {

@@ -191,7 +191,8 @@ impl RedisNode {
             return;
         }
         let mine = self.myself.follows.unwrap_or(self.id);
-        let (mut taken, mut lost) = (claimed.clone(), 0);
+        let mut taken = claimed.clone();
+        let mut lost = 0;
         for (id, owner) in self.nodes_mut().filter(|(id, _)| *id != claimant) {
             let contested = owner.slots.and(claimed);
             if owner.epoch >= epoch {
@@ -233,7 +234,8 @@ impl RedisNode {
 
     fn count_reports(&mut self, now: Millis, id: NodeId) {
         let lately = Millis(2 * self.settings.node_timeout.0);
-        let (quorum, own) = (self.quorum(), usize::from(self.myself.follows.is_none()));
+        let quorum = self.quorum();
+        let own = usize::from(self.myself.follows.is_none());
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| peer.is_suspect) else { return };
         peer.reports.retain(|_, at| now.since(*at) <= lately);
         if peer.reports.len() + own < quorum {

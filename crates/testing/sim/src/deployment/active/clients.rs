@@ -59,7 +59,8 @@ impl ActiveWorld<'_> {
         connection: &mut Connection<'_>,
         request: &[String],
     ) -> Option<Vec<Value>> {
-        let (began, replies) = (self.now(), connection.call(request).await);
+        let began = self.now();
+        let replies = connection.call(request).await;
         let commands = request.iter().map(|command| format!("{command:.TRACED_CHARACTERS$}"));
         self.note(format_args!(
             "node {}, sent at {}: {} -> {}",
@@ -139,8 +140,10 @@ impl ActiveWorld<'_> {
     }
 
     async fn add_token(&self, session: &mut Session<'_>, key: Key) -> Checked<bool> {
-        let (ledger, kind) = (&self.ledger, key.collection.kind);
-        let (earlier, token) = (self.expected(session, key), ledger.borrow_mut().begin_write(key));
+        let ledger = &self.ledger;
+        let kind = key.collection.kind;
+        let earlier = self.expected(session, key);
+        let token = ledger.borrow_mut().begin_write(key);
         let returned = match self.write_token(session, key, token).await {
             Reply::Tokens(tokens) => tokens,
             Reply::Rejected => {
@@ -193,7 +196,8 @@ impl ActiveWorld<'_> {
     }
 
     async fn read_tokens(&self, session: &mut Session<'_>, key: Key) -> Checked<bool> {
-        let (earlier, connection) = (self.expected(session, key), &mut session.connection);
+        let earlier = self.expected(session, key);
+        let connection = &mut session.connection;
         let request = [expand(key.collection.read, &key.to_string(), "")];
         let replies = self.call_traced(connection, &request).await;
         let Some(replies) = replies.filter(|replies| !replies[0].is_error()) else {

@@ -41,7 +41,9 @@ impl ActiveWorld<'_> {
         ledger.borrow_mut().confirm_deliveries();
         let keys = ledger.borrow().keys();
         for key in keys {
-            let (name, mut node, mut tokens) = (key.to_string(), primaries[0], Vec::new());
+            let name = key.to_string();
+            let mut node = primaries[0];
+            let mut tokens = Vec::new();
             if let Some(&(holder, _)) = contents.get(&name) {
                 node = holder;
                 let replies =
@@ -87,8 +89,8 @@ impl ActiveWorld<'_> {
             for key in first.keys().chain(other.keys()) {
                 let [left, right] = [&first, &other].map(|contents| contents.get(key));
                 if left.map(|one| &one.1) != right.map(|one| &one.1) {
-                    let (left, right) =
-                        (self.describe(key, left).await, self.describe(key, right).await);
+                    let left = self.describe(key, left).await;
+                    let right = self.describe(key, right).await;
                     return Err(Violation::Liveness(format!(
                         "{key} has diverged: in the first region it is {left}, and in that of the nodes {:?} it is {right}",
                         region.nodes

@@ -23,9 +23,11 @@ impl ActiveWorld<'_> {
     pub(super) fn draw_region_strikes(&self, primaries: &[HostId]) -> Vec<Strike> {
         let regions = &self.setup.regions;
         let spared = self.pick(&(0..regions.len()).collect::<Vec<_>>());
-        let (mut strikes, mut risks) = (Vec::<Strike>::new(), vec![Risk::default(); regions.len()]);
+        let mut strikes = Vec::<Strike>::new();
+        let mut risks = vec![Risk::default(); regions.len()];
         for _ in 0..self.between(2, STRIKES_MAX) {
-            let (fault, mut targets) = (self.pick(&self.setup.faults), Vec::new());
+            let fault = self.pick(&self.setup.faults);
+            let mut targets = Vec::new();
             for (index, region) in regions.iter().enumerate() {
                 let risk = self.risk(fault, region);
                 // Nodes that lose their configuration at different times may never find each other again.
@@ -101,7 +103,8 @@ impl ActiveWorld<'_> {
         node: HostId,
         end: impl Future<Output = ()>,
     ) -> Checked {
-        let (region, end) = (self.setup.region_of(node), end.shared());
+        let region = self.setup.region_of(node);
+        let end = end.shared();
         if !fault.needs_active_regions() && fault != Fault::Reconfiguration {
             return self.inject(fault, node, end).await;
         }

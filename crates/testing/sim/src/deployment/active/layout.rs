@@ -33,7 +33,8 @@ const OPTIONAL: [&str; 6] = [
 
 impl Setup {
     pub(in crate::deployment) fn draw_active(options: &Options, random: &mut Random) -> Setup {
-        let (mut regions, mut shards) = (Vec::<Region>::new(), Vec::new());
+        let mut regions = Vec::<Region>::new();
+        let mut shards = Vec::new();
         let shapes = if random.one_in(2) { &SHAPES[..3] } else { &SHAPES };
         for remaining in (0..pick(random, &[2, 2, 3, 3, 4, 5])).rev() {
             let first = regions.last().map_or(0, |region| region.nodes.end);

@@ -171,7 +171,8 @@ impl ActiveWorld<'_> {
 
     /// Returns a random chain that a client can read, which is usually the latest of a client in another region.
     fn pick_chain(&self, host: HostId) -> Option<Chain> {
-        let ((region, tag), is_any) = (self.setup.assignment(host), self.one_in(8));
+        let (region, tag) = self.setup.assignment(host);
+        let is_any = self.one_in(8);
         let mut chains = self.chains.borrow().clone();
         chains.retain(|chain| chain.tag.is_empty() || chain.tag == tag);
         chains.retain(|chain| is_any || self.setup.assignment(chain.writer).0 != region);

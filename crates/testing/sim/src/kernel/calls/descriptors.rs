@@ -103,10 +103,8 @@ impl Call<'_> {
             }
             &mut Object::Socket(socket) => {
                 let network = &mut self.kernel.network;
-                let (timeout, result) = (
-                    network.socket(socket).send_timeout,
-                    network.send(socket, bytes, network.filter),
-                );
+                let timeout = network.socket(socket).send_timeout;
+                let result = network.send(socket, bytes, network.filter);
                 self.block(result, blocks, timeout)?
             }
             _ => return Err(Errno::EBADF.into()),

@@ -110,8 +110,9 @@ impl Call<'_> {
                 done(self.host().disk.rename(&from, &to))
             }
             libc::SYS_linkat => {
-                let (from, to, disk) =
-                    (self.path(first, second)?, self.path(third, fourth)?, &mut self.host().disk);
+                let from = self.path(first, second)?;
+                let to = self.path(third, fourth)?;
+                let disk = &mut self.host().disk;
                 done(disk.link(disk.find(&from)?, &to))
             }
             _ => Err(Interruption::Unsupported),
@@ -152,7 +153,8 @@ impl Call<'_> {
     }
 
     fn open(&mut self, base: u64, address: u64, flags: i32) -> Answer {
-        let (path, now) = (self.path(base, address)?, self.unix());
+        let path = self.path(base, address)?;
+        let now = self.unix();
         let has = |flag| flags & flag == flag;
         let inode = match self.host().disk.find(&path) {
             Ok(_) if has(libc::O_TMPFILE) => self.host().disk.allocate(false, now)?,
@@ -181,14 +183,16 @@ impl Call<'_> {
     }
 
     fn create(&mut self, path: &Path, is_directory: bool) -> Answer<InodeId> {
-        let (now, disk) = (self.unix(), &mut self.host().disk);
+        let now = self.unix();
+        let disk = &mut self.host().disk;
         let inode = disk.find(path).or_else(|_| disk.allocate(is_directory, now))?;
         disk.link(inode, path)?;
         Ok(inode)
     }
 
     fn seek(&mut self, descriptor: u64, distance: isize, origin: i32) -> Answer {
-        let (inode, file) = (self.inode(descriptor)?, self.process.file(descriptor)?);
+        let inode = self.inode(descriptor)?;
+        let file = self.process.file(descriptor)?;
         let position = &mut file.borrow_mut().position;
         let start = match origin {
             libc::SEEK_CUR => *position,
@@ -200,7 +204,8 @@ impl Call<'_> {
     }
 
     fn truncate(&mut self, inode: InodeId, len: usize) {
-        let (now, inode) = (self.unix(), self.host().disk.inode(inode));
+        let now = self.unix();
+        let inode = self.host().disk.inode(inode);
         inode.bytes.resize(len, 0);
         inode.modified = now;
     }
@@ -215,7 +220,8 @@ impl Call<'_> {
 
     fn sync(&mut self, inode: InodeId) -> Answer {
         self.wait_while_stalled()?;
-        let (percent, disk) = (self.kernel.random.below(100) as u32, &mut self.host().disk);
+        let percent = self.kernel.random.below(100) as u32;
+        let disk = &mut self.host().disk;
         let time = if disk.has(Defect::Slow) { SLOW_SYNC } else { disk.latency * percent / 100 };
         let len = disk.inode(inode).bytes.len();
         let len = *self.progress().sync_len.get_or_insert(len);

@@ -62,7 +62,8 @@ impl Call<'_> {
 
     /// An entry is `descriptor: i32 | interest: i16 | events: i16`.
     fn poll(&mut self, address: u64, count: u64, timeout: Option<Duration>) -> Answer {
-        let (mut entries, mut ready) = (self.tracee.read(address, count as usize * 8)?, 0);
+        let mut entries = self.tracee.read(address, count as usize * 8)?;
+        let mut ready = 0;
         for entry in entries.as_chunks_mut().0 {
             let word = u64::from_le_bytes(*entry);
             let events = self.events(word as i32, (word >> 32) as i16);
@@ -91,8 +92,8 @@ impl Call<'_> {
         match (operation, interests.contains_key(&descriptor)) {
             (libc::EPOLL_CTL_DEL, true) => drop(interests.remove(&descriptor)),
             (libc::EPOLL_CTL_ADD, false) | (libc::EPOLL_CTL_MOD, true) => {
-                let (flags, [data]) =
-                    (self.tracee.read_u32(event)?, self.tracee.read_words(event + 4)?);
+                let flags = self.tracee.read_u32(event)?;
+                let [data] = self.tracee.read_words(event + 4)?;
                 if flags as i32 & (libc::EPOLLET | libc::EPOLLONESHOT) != 0 {
                     return Err(Interruption::Unsupported);
                 }

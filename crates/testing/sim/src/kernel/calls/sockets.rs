@@ -104,11 +104,13 @@ impl Call<'_> {
     }
 
     fn connect(&mut self, descriptor: u64, address: u64) -> Answer {
-        let ((id, blocks), address) = (self.socket_id(descriptor)?, self.read_address(address)?);
+        let (id, blocks) = self.socket_id(descriptor)?;
+        let address = self.read_address(address)?;
         if self.socket(descriptor)?.state == State::New {
             self.kernel.network.connect(id, address)?;
         }
-        let (own, socket) = (address_of(self.process.host), self.socket(descriptor)?);
+        let own = address_of(self.process.host);
+        let socket = self.socket(descriptor)?;
         match socket.state {
             State::Datagram => {
                 socket.local.set_ip(own);
@@ -123,7 +125,8 @@ impl Call<'_> {
 
     /// Sets a timeout. The other options only tune a real network.
     fn set_option(&mut self, descriptor: u64, option: (i32, i32), value: u64) -> Answer<()> {
-        let (tracee, socket) = (self.tracee, self.socket(descriptor)?);
+        let tracee = self.tracee;
+        let socket = self.socket(descriptor)?;
         let timeout = match option {
             (libc::SOL_SOCKET, libc::SO_RCVTIMEO | libc::SO_RCVTIMEO_NEW) => {
                 &mut socket.receive_timeout

@@ -56,8 +56,8 @@ impl Pair {
         replica: &HostPort,
         is_cross_region: bool,
     ) -> Result<Pair, String> {
-        let (primary, replica) =
-            (Session::open(connector, primary)?, Session::open(connector, replica)?);
+        let primary = Session::open(connector, primary)?;
+        let replica = Session::open(connector, replica)?;
         Ok(Pair { primary, replica, is_cross_region })
     }
 
@@ -119,7 +119,8 @@ impl Pair {
     }
 
     fn advance(&mut self) -> Result<Progress, String> {
-        let (target, started) = (Position::of(&mut self.primary)?, clock::monotonic());
+        let target = Position::of(&mut self.primary)?;
+        let started = clock::monotonic();
         let mut first_offset = None;
         loop {
             let Position { replid, offset, .. } = self.linked_replica()?;

@@ -105,7 +105,8 @@ impl Probe {
             |command, arguments: &[&str]| [read(command, arguments), names.clone()].concat();
         // An ordered value is read from both ends.
         let half = if self.type_name == "string" { VALUE_BYTES_MAX / 2 } else { count.div_ceil(2) };
-        let (head, tail) = (half.saturating_sub(1).to_string(), format!("-{half}"));
+        let head = half.saturating_sub(1).to_string();
+        let tail = format!("-{half}");
         let ends = |command, options: &[&str]| {
             let range = |from, to| read(command, &[&[from, to], options].concat());
             vec![range("0", head.as_str()), range(tail.as_str(), "-1")]

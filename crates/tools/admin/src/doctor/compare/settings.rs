@@ -30,7 +30,8 @@ const SETTINGS: &[(&str, Scope, bool)] = &[
 ];
 
 pub(super) fn compare(pair: &mut Pair) -> Result<Outcome, String> {
-    let (mut count, mut differences) = (0, Vec::new());
+    let mut count = 0;
+    let mut differences = Vec::new();
     for &(name, scope, needs_restart) in SETTINGS {
         let applies = match scope {
             Scope::All => true,

@@ -40,8 +40,10 @@ pub(super) fn compare(pair: &mut Pair) -> Result<Outcome, String> {
 
 /// Returns the number of users and roles on the primary, and a line for each one that differs.
 fn differences(pair: &mut Pair) -> Result<(usize, Vec<String>), String> {
-    let (on_primary, on_replica) = (read(&mut pair.primary)?, read(&mut pair.replica)?);
-    let (mut lines, mut categories) = (Vec::new(), Vec::new());
+    let on_primary = read(&mut pair.primary)?;
+    let on_replica = read(&mut pair.replica)?;
+    let mut lines = Vec::new();
+    let mut categories = Vec::new();
     for (label, user) in &on_primary {
         let Some(other) = on_replica.get(label) else {
             lines.push(format!("{label} is missing on the replica"));

@@ -121,7 +121,8 @@ pub(super) fn primaries_without_replicas(topology: &Topology, findings: &mut Vec
     let most_replicas = primaries.iter().map(|member| replicas_of(&member.id)).max_by_key(Vec::len);
     let Some(most_replicas) = most_replicas.filter(|replicas| !replicas.is_empty()) else { return };
     for bare in primaries.iter().filter(|member| replicas_of(&member.id).is_empty()) {
-        let (host, port) = (&bare.host, bare.port);
+        let host = &bare.host;
+        let port = bare.port;
         let mut fix = vec![Step::manual("restart its replica")];
         if let [spare, _, ..] = most_replicas[..] {
             let to = base::HostPort::new(&spare.host, spare.port);

@@ -24,7 +24,8 @@ fn is_above(part: u64, total: u64, percent: u64) -> bool {
 /// Reports primaries that reject writes for lack of memory, or soon will.
 pub(super) fn full(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in topology.primaries().filter(|server| is_full(server)) {
-        let (used, limit) = (server.counted_memory(), data_limit(server));
+        let used = server.counted_memory();
+        let limit = data_limit(server);
         let policy = server.text("maxmemory_policy");
         let refused = refused(server);
         let mut evidence =
@@ -52,8 +53,10 @@ pub(super) fn full(topology: &Topology, findings: &mut Vec<Finding>) {
 
 /// Returns whether the server is close to `maxmemory` and can neither evict nor offload. A full cache that can evict is healthy.
 fn is_full(server: &Server) -> bool {
-    let (used, limit) = (server.counted_memory(), data_limit(server));
-    let (keys, expiring) = (server.keyspace("keys"), server.keyspace("expires"));
+    let used = server.counted_memory();
+    let limit = data_limit(server);
+    let keys = server.keyspace("keys");
+    let expiring = server.keyspace("expires");
     // The OOM counter alone proves nothing: it may date from an earlier policy or limit.
     let can_evict = match server.text("maxmemory_policy").split('-').next() {
         Some("allkeys") => keys > 0 || used <= limit,
@@ -120,7 +123,8 @@ pub(super) fn over_budget(topology: &Topology, findings: &mut Vec<Finding>) {
 
 /// Returns a `maxmemory` for a server that has none and is about to exhaust the memory of its host.
 fn missing_limit(server: &Server) -> Option<u64> {
-    let (rss, total) = (server.number("used_memory_rss"), available(server));
+    let rss = server.number("used_memory_rss");
+    let total = available(server);
     let is_needed =
         server.number("maxmemory") == 0 && total > 0 && is_above(rss, total, SHARE_PERCENT);
     is_needed.then_some((total * SHARE_PERCENT / 100) & !((1 << 20) - 1))
@@ -141,7 +145,8 @@ fn refused(server: &Server) -> u64 {
 /// Reports servers without `maxmemory` that are at risk from the OOM killer.
 pub(super) fn no_limit(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in &topology.servers {
-        let (rss, host_memory) = (server.number("used_memory_rss"), available(server));
+        let rss = server.number("used_memory_rss");
+        let host_memory = available(server);
         let Some(limit) = missing_limit(server) else { continue };
         let mut fix = set("set a memory limit", [server], "maxmemory", &limit.to_string());
         fix.push(Step::run("find the largest keys", server.at(), "--memkeys"));
@@ -160,7 +165,8 @@ pub(super) fn no_limit(topology: &Topology, findings: &mut Vec<Finding>) {
 /// Reports servers with high memory fragmentation.
 pub(super) fn fragmented(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in &topology.servers {
-        let (used, rss) = (server.number("used_memory"), server.number("used_memory_rss"));
+        let used = server.number("used_memory");
+        let rss = server.number("used_memory_rss");
         let waste = rss.saturating_sub(used);
         if waste < WASTE_BYTES_MIN || !is_above(rss, used, WASTE_RATIO_PERCENT) {
             continue;
@@ -272,7 +278,8 @@ mod tests {
     #[test]
     fn missing_limit_is_reported_before_oom_kill() {
         let fields = |rss, limit| {
-            let (rss, host_memory) = (rss * (1u64 << 30), 32u64 << 30);
+            let rss = rss * (1u64 << 30);
+            let host_memory = 32u64 << 30;
             format!(
                 "used_memory_rss:{rss}\r\nmaxmemory:{limit}\r\ntotal_system_memory:{host_memory}"
             )

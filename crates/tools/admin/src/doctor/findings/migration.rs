@@ -78,7 +78,8 @@ pub(super) fn full_syncs_of_absent_replica(topology: &Topology, findings: &mut V
             && !server.is_cluster_node()
     };
     for primary in topology.primaries().filter(is_standalone_redis) {
-        let (full, connected) = (primary.number("sync_full"), primary.number("connected_slaves"));
+        let full = primary.number("sync_full");
+        let connected = primary.number("connected_slaves");
         // Each replica needs one full sync, and `full-resyncs` covers failed partial syncs.
         let unexplained = full.saturating_sub(connected + primary.number("sync_partial_err"));
         let is_frequent =
@@ -139,7 +140,8 @@ pub(super) fn opaque_data(topology: &Topology, findings: &mut Vec<Finding>) {
     let with_keys = having("opaque_keys");
     if !with_keys.is_empty() {
         let count = |server: &&Server| {
-            let (keys, types) = (server.number("opaque_keys"), server.text("opaque_types"));
+            let keys = server.number("opaque_keys");
+            let types = server.text("opaque_types");
             format!("{} has {keys} opaque keys: {types}", server.at())
         };
         findings.push(Finding {

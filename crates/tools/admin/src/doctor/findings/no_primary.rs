@@ -77,7 +77,8 @@ fn link_down(check: &Check) -> Finding {
 }
 
 fn describe(server: &Server) -> String {
-    let (at, offset) = (server.at(), server.number("master_repl_offset"));
+    let at = server.at();
+    let offset = server.number("master_repl_offset");
     match (server.primary(), server.lossless().and_then(|status| status.outage())) {
         (_, Some(outage)) => format!("{at}: {outage}"),
         (Some(primary), None) => format!("{at} is a replica of {primary}, at offset {offset}"),

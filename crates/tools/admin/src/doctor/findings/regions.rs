@@ -86,8 +86,8 @@ pub(super) fn links(topology: &Topology, findings: &mut Vec<Finding>) {
 /// Many writes are discarded because several regions change the same values.
 pub(super) fn conflicts(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in topology.primaries() {
-        let (count, commands) =
-            (server.number("region_conflicts"), server.number("total_commands_processed"));
+        let count = server.number("region_conflicts");
+        let commands = server.number("total_commands_processed");
         if count >= CONFLICTS_MIN.max(commands / 100 * CONFLICTS_PERCENT) {
             findings.push(Finding {
                 name: "region-conflicts",

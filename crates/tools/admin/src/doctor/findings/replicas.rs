@@ -95,7 +95,8 @@ fn resync(topology: &Topology, at: &HostPort) -> Vec<Step> {
 
 /// Returns the steps that give the replica at `at` the primary's value of a setting.
 fn adopt(topology: &Topology, at: &HostPort, difference: &SettingDifference) -> Vec<Step> {
-    let (name, value) = (difference.name, shell_word(&difference.on_primary));
+    let name = difference.name;
+    let value = shell_word(&difference.on_primary);
     let description = "use the primary's value";
     match topology.server(at) {
         _ if difference.needs_restart => {

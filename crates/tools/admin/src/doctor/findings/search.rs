@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn each_problem_is_reported_from_its_threshold() {
-        let (lag, incomplete) = (&["search-index-lag"][..], &["search-incomplete-results"][..]);
+        let lag = &["search-index-lag"][..];
+        let incomplete = &["search-incomplete-results"][..];
         for (on_primary, on_replica, expected) in [
             ("backlog_bytes:4194303 unlinked_vectors:9999", "", &[][..]),
             ("backlog_bytes:4194304", "", lag),

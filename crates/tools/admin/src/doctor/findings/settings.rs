@@ -88,7 +88,8 @@ pub(super) fn missing_password(topology: &Topology, findings: &mut Vec<Finding>)
             let mut guarded = others.filter(|other| !other.setting("requirepass").is_empty());
             let is_missing = !server.settings.is_empty() && server.setting("masterauth").is_empty();
             let Some(other) = guarded.next().filter(|_| is_missing) else { continue };
-            let (at, other) = (server.at(), other.at());
+            let at = server.at();
+            let other = other.at();
             let words = "masterauth";
             findings.push(Finding {
                 name: "no-masterauth",
@@ -192,7 +193,8 @@ pub(super) fn fenced_writes(topology: &Topology, findings: &mut Vec<Finding>) {
 /// Reports servers that reject connections because of `maxclients`, or soon will.
 pub(super) fn connections(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in &topology.servers {
-        let (now, most) = (server.number("connected_clients"), server.number("maxclients"));
+        let now = server.number("connected_clients");
+        let most = server.number("maxclients");
         if most == 0 || now * 100 < most * CONNECTIONS_PERCENT {
             continue;
         }

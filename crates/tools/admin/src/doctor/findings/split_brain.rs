@@ -79,8 +79,10 @@ fn finding(topology: &Topology, right: &Server, stale: &Server) -> Finding {
     if let (Some(lost), Some(retained)) =
         (divergent_bytes(stale, right), divergent_bytes(right, stale))
     {
-        let (lost, retained) = (bytes(lost), bytes(retained));
-        let (right, stale) = (right.at(), stale.at());
+        let lost = bytes(lost);
+        let retained = bytes(retained);
+        let right = right.at();
+        let stale = stale.at();
         evidence
             .push(format!("writes since they diverged: {lost} on {stale}, {retained} on {right}"));
     }

@@ -26,8 +26,8 @@ pub(super) fn repeated_resyncs(topology: &Topology, findings: &mut Vec<Finding>)
         server.number("sync_full") > expected + server.number("connected_standbys")
     };
     for primary in topology.servers.iter().filter(has_repeated) {
-        let (failed, backlog) =
-            (primary.number("sync_partial_err"), primary.number("repl_backlog_size"));
+        let failed = primary.number("sync_partial_err");
+        let backlog = primary.number("repl_backlog_size");
         let recommended = (primary.write_rate * HELD_S).max(BACKLOG_BYTES_MIN).next_power_of_two();
         // An earlier recommendation remains valid after a small change in the write rate.
         if failed < FAILED_MIN || backlog >= recommended / 2 {
@@ -77,7 +77,8 @@ pub(super) fn endless(topology: &Topology, findings: &mut Vec<Finding>) {
         else {
             continue;
         };
-        let (data, rate) = (primary.number("used_memory"), primary.write_rate);
+        let data = primary.number("used_memory");
+        let rate = primary.write_rate;
         // Allow twice the transfer time, because the replica must then apply the buffered writes.
         let held_s = (2 * data / COPIED_BYTES_PER_S).max(HELD_S);
         let recommended = (rate * held_s).max(DISK_BYTES_MIN).next_power_of_two();
@@ -128,7 +129,8 @@ pub(super) fn broken_link(topology: &Topology, findings: &mut Vec<Finding>) {
         evidence.extend((!error.is_empty()).then(|| format!("the last error: {error}")));
         let is_waiting =
             |it: &ReplicaRow| server.addresses.contains(&it.address) && !it.is_online();
-        let (at, of) = (server.at(), primary.at());
+        let at = server.at();
+        let of = primary.at();
         if server.number("master_sync_in_progress") == 1
             || primary.replicas().iter().any(is_waiting)
         {

@@ -10,8 +10,10 @@ const FULL_PERCENT: u64 = 75;
 /// Reports servers that cannot read or offload values, or whose disk is nearly full.
 pub(super) fn blocked(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in topology.servers.iter().filter(|server| server.number("tier_enabled") == 1) {
-        let (at, status) = (server.at(), server.text("tier_status"));
-        let (live, capacity) = (server.number("tier_live_bytes"), server.number("tier_max_bytes"));
+        let at = server.at();
+        let status = server.text("tier_status");
+        let live = server.number("tier_live_bytes");
+        let capacity = server.number("tier_max_bytes");
         let (name, cause, evidence, fix) = if server.number("tier_read_errors") > 0 {
             let has_failed = !server.text("redoubt_failure").is_empty();
             let effect = if has_failed { ", and the server accepts no writes" } else { "" };

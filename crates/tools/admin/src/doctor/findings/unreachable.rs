@@ -227,7 +227,8 @@ fn lost_replica(
 fn promotion(primary: &Server, group: &MonitoredGroup) -> Option<String> {
     let was_promoted = !primary.text("master_replid2").trim_matches('0').is_empty();
     was_promoted.then(|| {
-        let (at, offset) = (primary.at(), primary.text("second_repl_offset"));
+        let at = primary.at();
+        let offset = primary.text("second_repl_offset");
         format!("{at} was promoted at offset {offset}, in epoch {}", group.epoch)
     })
 }

@@ -32,8 +32,10 @@ impl View {
     fn parse(text: &str) -> View {
         let entries = text.lines().filter_map(|line| {
             let mut words = line.split(' ');
-            let (id, address, flags, primary_id) =
-                (words.next()?, words.next()?, words.next()?, words.next()?);
+            let id = words.next()?;
+            let address = words.next()?;
+            let flags = words.next()?;
+            let primary_id = words.next()?;
             let has = |flag: &str| flags.split(',').any(|found| found == flag);
             // Skips two timestamps, the epoch and the link state. Migrating slots are in brackets.
             let slots = words.skip(4).filter(|slots| !slots.starts_with('['));
@@ -72,7 +74,8 @@ impl View {
         let then = before.primaries();
         let moved = self.primaries().into_iter().filter_map(|now| {
             let old = then.iter().find(|old| old.slots == now.slots && old.id != now.id)?;
-            let (new, old) = (name(now, nodes), name(old, nodes));
+            let new = name(now, nodes);
+            let old = name(old, nodes);
             Some(format!("{new} has taken over slots {} from {old}", now.slots))
         });
         moved.collect()

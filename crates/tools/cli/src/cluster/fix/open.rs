@@ -44,7 +44,8 @@ fn find(manager: &mut Manager, cluster: &mut Cluster, slot: u16) -> Result<Parti
     for (node_index, keys) in count_keys_at(manager, cluster, &primaries, slot)? {
         let member = &cluster[node_index].member;
         let is_open_in = |slots: &[(u16, String)]| slots.iter().any(|(open, _)| *open == slot);
-        let (is_source, is_target) = (is_open_in(&member.migrating), is_open_in(&member.importing));
+        let is_source = is_open_in(&member.migrating);
+        let is_target = is_open_in(&member.importing);
         if member.slots.contains(slot) {
             participants.claimants.push(node_index);
         } else if keys > 0 {
@@ -128,7 +129,8 @@ fn resolve_migration(
         // No node has the slot open any more.
         ([], _) => Ok(()),
         (sources, targets) => {
-            let (sources, targets) = (names(cluster, sources), names(cluster, targets));
+            let sources = names(cluster, sources);
+            let targets = names(cluster, targets);
             Err(manager.fail(format!(
                 "[ERR] This slot cannot be fixed: it is migrating in {sources}, importing in {targets}, and its owner \
                  is {}",

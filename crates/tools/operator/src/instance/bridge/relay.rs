@@ -78,7 +78,8 @@ impl End {
         let mut interest = EventFlags::empty();
         interest.set(EventFlags::IN, self.may_read(other));
         interest.set(EventFlags::OUT, !self.is_broken && self.link.unsent() > 0);
-        let (socket, data) = (self.link.socket(), EventData::new_u64(id));
+        let socket = self.link.socket();
+        let data = EventData::new_u64(id);
         match std::mem::replace(&mut self.interest, interest) {
             before if before == interest => {}
             before if before.is_empty() => epoll::add(epoll, socket, data, interest)?,

@@ -77,7 +77,8 @@ pub(super) fn maxmemory(fields: &mut Fields, group: &mut Group) -> Result<(), Ma
     };
     let share =
         |place| group.memory_limit(place).map(|limit| limit.saturating_mul(percent.into()) / 100);
-    let (leaders, followers) = (share(0), share(1));
+    let leaders = share(0);
+    let followers = share(1);
     let setting = |bytes: Option<u64>| ("maxmemory".to_owned(), bytes.unwrap_or(0).to_string());
     group.settings.push(setting(leaders));
     if followers != leaders {

@@ -55,8 +55,8 @@ fn a_destructive_edit_waits_for_consent_while_the_group_is_repaired() {
     ] {
         let mut group = Simulation::native(spec);
         group.bytes = 100 << 20;
-        let (templates, pod) =
-            (group.world.versions().join(" "), group.uids().pop_last().unwrap().0);
+        let templates = group.world.versions().join(" ");
+        let pod = group.uids().pop_last().unwrap().0;
         let settings = group.settings(&pod).to_owned();
         group.patch(edit).allow("memory=1").converge().world.kill(&pod);
         assert!(
@@ -146,7 +146,8 @@ fn tls_waits_for_a_fenced_pod() {
 #[test]
 fn the_outdated_manifest_of_an_earlier_release_is_not_restored() {
     let mut group = Simulation::native("{servers: 5, settings: {databases: 32}}");
-    let (uids, history) = (group.uids(), group.history.clone());
+    let uids = group.uids();
+    let history = group.history.clone();
     group.history = group.with_selector(|selector| selector.adopt(&yaml("{servers: 3}")));
     assert_eq!(group.history, history);
     assert_eq!(group.restart_operator().converge().uids(), uids);

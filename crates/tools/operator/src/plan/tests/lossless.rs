@@ -226,7 +226,8 @@ fn a_voter_that_has_missed_the_conversion_back_follows_the_primary() {
         let mut case = Case::new(shape);
         case.desired.is_lossless = false;
         case.observed.pods.get_mut(pod).unwrap().stage = Stage::Starting;
-        let (at, primary) = (pod.to_owned(), primary.map(str::to_owned));
+        let at = pod.to_owned();
+        let primary = primary.map(str::to_owned);
         let release = Step::Lossless(VoterChange::Release { at, primary });
         // The second state is that after LOSSLESS RESET.
         for info in [stranded, NEW] {

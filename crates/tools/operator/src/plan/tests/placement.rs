@@ -69,7 +69,8 @@ fn balancing_does_not_revert_a_requested_promotion() {
 fn the_shard_label_follows_a_replica_to_another_shard() {
     let mut world = placed(3);
     for (replica, primary) in [("db-0-1", "db-1-0"), ("db-1-1", "db-0-0")] {
-        let (replica, primary) = (world.id(replica), world.id(primary));
+        let replica = world.id(replica);
+        let primary = world.id(primary);
         world.nodes.get_mut(&replica).unwrap().primary = Some(primary);
     }
     for _ in 0..2 {

@@ -68,7 +68,9 @@ fn a_rollout_waits_for_the_window_and_finishes_only_the_pod_in_progress_when_it_
 
 #[test]
 fn restarts_urgent_changes_and_rollbacks_do_not_wait() {
-    let (mut restarted, mut urgent, mut broken) = (pending(), pending(), pending());
+    let mut restarted = pending();
+    let mut urgent = pending();
+    let mut broken = pending();
     (restarted.restarted, urgent.policies.is_urgent) = (3, true);
     for world in [&mut restarted, &mut urgent] {
         world.converge();
@@ -131,7 +133,8 @@ fn a_group_needs_its_sentinels_in_3_zones() {
 #[test]
 fn shards_follow_memory_use_one_at_a_time() {
     let shape = |shards| Shape::Sharded { shards, replicas: 0, forwards: false };
-    let (up_after, down_after) = (Duration::from_mins(5), Duration::from_hours(1));
+    let up_after = Duration::from_mins(5);
+    let down_after = Duration::from_hours(1);
     let mut healthy = World::healthy(shape(4));
     healthy.policies.autoscaling = Some(Autoscaling {
         shards_min: 3,

@@ -390,7 +390,8 @@ fn slots_that_were_moved_by_hand_stay() {
 fn old_replicas_that_do_not_serve_are_replaced_one_at_a_time() {
     let mut world = World::healthy(THREE);
     world.version = 2;
-    let (desired, mut observed) = (world.desired(), world.observed());
+    let desired = world.desired();
+    let mut observed = world.observed();
     for name in ["db-1", "db-2"] {
         let pod = observed.pods.get_mut(name).unwrap();
         (pod.stage, pod.since) = (Stage::Starting, Duration::ZERO);
@@ -405,7 +406,8 @@ fn old_replicas_that_do_not_serve_are_replaced_one_at_a_time() {
 fn a_volume_that_cannot_grow_does_not_block_a_rollout() {
     let mut world = World::healthy(THREE);
     (world.version, world.bytes) = (2, world.bytes * 2);
-    let (desired, mut observed) = (world.desired(), world.observed());
+    let desired = world.desired();
+    let mut observed = world.observed();
     observed
         .claims
         .values_mut()
@@ -419,7 +421,8 @@ fn a_volume_that_cannot_grow_does_not_block_a_rollout() {
 #[test]
 fn a_new_operator_does_not_restart_a_server_without_replicas() {
     let world = World::healthy(Shape::Replicated { servers: 1, witnesses: 0 });
-    let (desired, mut observed) = (world.desired(), world.observed());
+    let desired = world.desired();
+    let mut observed = world.observed();
     observed.pods.get_mut("db-0").unwrap().template = "earlier".to_owned();
     assert_eq!(next(&desired, &observed, &Timeouts::default()), Step::Idle);
     let all = conditions(&desired, &observed, &Step::Idle);
@@ -455,7 +458,8 @@ fn a_group_whose_service_has_no_endpoint_is_not_ready() {
 fn a_rollout_waits_until_the_name_of_a_new_pod_resolves() {
     let mut world = World::healthy(THREE);
     world.version = 2;
-    let (desired, mut observed) = (world.desired(), world.observed());
+    let desired = world.desired();
+    let mut observed = world.observed();
     let new = observed.pods.get_mut("db-2").unwrap();
     new.template = "2".to_owned();
     new.report.as_mut().unwrap().has_stale_name = true;

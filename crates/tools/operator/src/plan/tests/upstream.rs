@@ -8,7 +8,8 @@ use crate::plan::{Step, Timeouts, conditions, first_primary, next};
 #[test]
 fn highest_offset_becomes_primary_only_after_promotion() {
     let world = World::healthy(Shape::Replicated { servers: 3, witnesses: 0 });
-    let (mut desired, mut observed) = (world.desired(), world.observed());
+    let mut desired = world.desired();
+    let mut observed = world.observed();
     desired.follows = Some("berlin:6379".to_owned());
     observed.memory.has_begun = false;
     observed.claims.values_mut().for_each(|claim| claim.turn = None);

@@ -68,7 +68,8 @@ impl World {
     }
 
     pub(super) fn observed_claims(&self) -> BTreeMap<String, Claim> {
-        let (mut claims, class) = (self.claims.clone(), self.storage.class.as_ref());
+        let mut claims = self.claims.clone();
+        let class = self.storage.class.as_ref();
         for (name, claim) in &mut claims {
             claim.is_blank = !self.storage.is_provisioned(name);
             claim.has_other_class = self.has_claims
@@ -86,7 +87,8 @@ impl World {
     }
 
     pub(super) fn create_claim(&mut self, member: &Member) {
-        let (name, server) = (member.claim.clone().unwrap(), member.name.clone());
+        let name = member.claim.clone().unwrap();
+        let server = member.name.clone();
         self.storage.classes.extend(self.storage.class.clone().map(|class| (name.clone(), class)));
         let claim =
             Claim { bytes: self.bytes, server, member: Some(member.clone()), ..Claim::default() };
@@ -263,7 +265,8 @@ fn a_recreated_cluster_has_the_shards_of_its_volumes() {
         world.converge();
         assert!(condition(&world, "Available").holds && world.slot_counts().len() == 3);
     }
-    let (up_after, down_after) = (Duration::MAX, Duration::MAX);
+    let up_after = Duration::MAX;
+    let down_after = Duration::MAX;
     scaled.policies.autoscaling = Some(Autoscaling {
         shards_min: 3,
         shards_max: 9,
@@ -282,7 +285,8 @@ fn a_restored_group_is_recreated_without_restoring_again() {
         restored.converge();
         restored.recreate();
         restored.backup.iter_mut().for_each(|backup| backup.is_served = false);
-        let (mut other, mut deleted) = (restored.clone(), restored.clone());
+        let mut other = restored.clone();
+        let mut deleted = restored.clone();
         other.storage.restore_source = Some("b".to_owned());
         deleted.claims.values_mut().for_each(|claim| claim.is_deleted = true);
         for (world, expected) in
@@ -305,7 +309,8 @@ fn removing_restore_replaces_a_pod_that_cannot_restore() {
     while world.pods.is_empty() {
         world.act();
     }
-    let (mut desired, mut observed) = (world.desired(), world.observed());
+    let mut desired = world.desired();
+    let mut observed = world.observed();
     let pod = observed.pods.get_mut("db-0").unwrap();
     (pod.stage, pod.restore_settings) = (Stage::Stuck(String::new()), Some("a".to_owned()));
     for (settings, is_removed) in [(Some("a"), false), (Some("b"), true), (None, true)] {

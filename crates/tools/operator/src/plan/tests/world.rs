@@ -325,7 +325,8 @@ impl World {
 
     /// Observes the state, plans a step and executes it.
     pub fn act(&mut self) -> Step {
-        let (desired, observed) = (self.desired(), self.observed());
+        let desired = self.desired();
+        let observed = self.observed();
         let step = next(&desired, &observed, &Timeouts::default());
         self.check_conditions(&conditions(&desired, &observed, &step));
         if let Some(first) = first_primary(&desired, &observed).filter(|first| self.runs(first)) {

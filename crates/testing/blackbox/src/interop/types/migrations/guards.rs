@@ -17,7 +17,8 @@ pub fn differences_among_a_million(context: &CaseContext) -> Outcome {
 }
 
 fn differences_among(context: &CaseContext, count: u64) -> Outcome {
-    let (mut source, target) = (Side::single(context, "", &[])?, Side::redoubt(context, &[&[0]])?);
+    let mut source = Side::single(context, "", &[])?;
+    let target = Side::redoubt(context, &[&[0]])?;
     source.fill(count)?;
     let fields: Vec<String> = (0..600).map(|number| format!("f{number} {number}")).collect();
     let hash = format!("HSET hash {}", fields.join(" "));
@@ -72,7 +73,8 @@ pub fn lost_notifications(context: &CaseContext) -> Outcome {
 
 /// An administrator's mistakes, and a rollback of data that Redis 7.0 cannot hold.
 pub fn mistakes(context: &CaseContext) -> Outcome {
-    let (source, target) = (Side::single(context, "", &[])?, Side::redoubt(context, &[&[0]])?);
+    let source = Side::single(context, "", &[])?;
+    let target = Side::redoubt(context, &[&[0]])?;
     run(&source, &["SET k old", "SET document old", "CONFIG SET maxmemory-policy allkeys-lfu"])?;
     run(&target, &["SET own v"])?;
     let mut tool = Tool::new(context, &source, &target);
@@ -137,7 +139,8 @@ pub(super) fn run(side: &Side, lines: &[&str]) -> Outcome {
 
 /// Requires the reply `expected` to the last of `lines`.
 pub(super) fn require_reply(side: &Side, lines: &[&str], expected: &str) -> Outcome {
-    let (mut wire, mut reply) = (side.wire()?, String::new());
+    let mut wire = side.wire()?;
+    let mut reply = String::new();
     for line in lines {
         reply = shown(&wire.call(&line.split(' ').collect::<Vec<_>>())?);
     }

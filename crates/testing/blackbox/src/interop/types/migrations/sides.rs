@@ -46,7 +46,9 @@ impl Side {
 
     /// A primary, a replica and a sentinel with its own password. Only the test uses their plaintext ports.
     pub fn group_with_tls(context: &CaseContext) -> Outcome<Side> {
-        let (directory, port, tls) = (&context.directory, ports::free(3)?, ports::free(3)?);
+        let directory = &context.directory;
+        let port = ports::free(3)?;
+        let tls = ports::free(3)?;
         certificates::certify(directory)?;
         let settings = |index: u16, lines: &[String]| {
             [

@@ -31,7 +31,8 @@ impl Tool {
     pub fn new(context: &CaseContext, source: &Side, target: &Side) -> Tool {
         let mut arguments = vec![source.address.clone(), target.address.clone()];
         arguments.extend_from_slice(&source.options);
-        let (program, directory) = (context.redoubt.clone(), context.directory.clone());
+        let program = context.redoubt.clone();
+        let directory = context.directory.clone();
         Tool { program, directory, arguments, runs: Cell::new(0) }
     }
 

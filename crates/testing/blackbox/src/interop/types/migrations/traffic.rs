@@ -56,7 +56,8 @@ impl Traffic {
     fn send(&self, router: &mut Router, command: &[Vec<String>]) -> Outcome {
         loop {
             wait::pause(PACE);
-            let (port, may_retry) = (self.wanted_port.load(SeqCst), !self.is_stopped.load(SeqCst));
+            let port = self.wanted_port.load(SeqCst);
+            let may_retry = !self.is_stopped.load(SeqCst);
             if self.port.swap(port, SeqCst) != port {
                 *router = Router::new(port);
             }

@@ -104,7 +104,8 @@ impl<'s> Group<'s> {
         }
         // Another shard may have reused the address of a failed voter.
         overlaps && {
-            let (own, others) = (self.slots(), other.slots());
+            let own = self.slots();
+            let others = other.slots();
             own.is_empty() || others.is_empty() || own.iter().any(|slot| others.contains(slot))
         }
     }

@@ -114,7 +114,8 @@ fn no_quorum(topology: &Topology, group: &Group<'_>) -> Finding {
             format!("voter {} has lost a part of its log, and abstains", server.at())
         })
         .collect();
-    let (available, count) = (group.members.len() - damaged.len(), group.voters().len());
+    let available = group.members.len() - damaged.len();
+    let count = group.voters().len();
     let majority = count / 2 + 1;
     let mut evidence =
         vec![format!("voters available: {available} of {count}; required: {majority}")];

@@ -35,7 +35,8 @@ fn finding(topology: &Topology, current: &Group<'_>, other: &Group<'_>) -> Findi
     };
     let mut evidence = vec![describe(topology, current), describe(topology, other)];
     evidence.extend(current.taken_from(other).map(|server| {
-        let (at, group) = (server.at(), &other.newest.1.group);
+        let at = server.at();
+        let group = &other.newest.1.group;
         format!("{at} has left the group {group}, as after LOSSLESS RECOVER FORCE")
     }));
     Finding { name, cause, evidence, fix: fix(current, other) }
@@ -55,7 +56,8 @@ fn describe(topology: &Topology, group: &Group<'_>) -> String {
 }
 
 fn fix(current: &Group<'_>, other: &Group<'_>) -> Vec<Step> {
-    let (retained, id) = (&current.newest.1.group, &other.newest.1.group);
+    let retained = &current.newest.1.group;
+    let id = &other.newest.1.group;
     let mut fix = match other.primary() {
         Some(primary) => vec![
             Step::manual(format!(

@@ -44,9 +44,12 @@ fn check_field(mut simulation: Simulation, kind: &str, path: &str, class: Class,
         replaced_images: Vec::new(),
         ..group.clone()
     };
-    let (mut has_effect, mut replaces_pods, mut is_rejected) = (false, false, false);
+    let mut has_effect = false;
+    let mut replaces_pods = false;
+    let mut is_rejected = false;
     for value in [&example[0], &example[1], &Value::Null, &example[0]] {
-        let (uids, before) = (simulation.uids(), effective(simulation.group()));
+        let uids = simulation.uids();
+        let before = effective(simulation.group());
         *path.split('.').fold(simulation.spec(kind), |parent, name| &mut parent[name]) =
             value.clone();
         let refusal = simulation.converge().refusal();
@@ -113,7 +116,8 @@ fn enterprise_fields_behave_as_classified() {
 /// The fields of the other kinds are checked whenever a test reads them.
 #[test]
 fn the_table_matches_the_native_schema() {
-    let (definition, fields) = (definitions::of(&KINDS[0]), classes::fields(KINDS[0].name));
+    let definition = definitions::of(&KINDS[0]);
+    let fields = classes::fields(KINDS[0].name);
     let spec =
         &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     for name in spec["properties"].as_object().unwrap().keys() {

@@ -112,7 +112,9 @@ impl Simulation {
     }
 
     pub fn with_selector<T>(&self, query: impl FnOnce(Selector<'_>) -> T) -> T {
-        let (object, related, memory) = (&self.object, &self.related, &self.world.memory);
+        let object = &self.object;
+        let related = &self.related;
+        let memory = &self.world.memory;
         query(Selector { object, related, environment: &Environment::default(), memory })
     }
 
@@ -145,14 +147,17 @@ impl Simulation {
                 is_primary,
                 ..Usage::default()
             });
-            let (tls_stage, lacks_bridge) = (self.mounts[&name].0, self.lacks_bridge);
+            let tls_stage = self.mounts[&name].0;
+            let lacks_bridge = self.lacks_bridge;
             let is_fenced = self.world.fenced.contains(&name);
             RunningPod { name, is_fenced, template: pod.template, tls_stage, lacks_bridge, usage }
         });
         let pods: Vec<RunningPod> = pods.collect();
         let selection =
             self.with_selector(|selector| selector.select(&self.history, &pods, None)).unwrap();
-        let (world, group, good) = (&mut self.world, &selection.group, selection.good.as_ref());
+        let world = &mut self.world;
+        let group = &selection.group;
+        let good = selection.good.as_ref();
         let desired = desired_state(group, good, &world.memory.roster);
         (world.shape, world.is_stopped) = (group.shape, group.is_stopped);
         (world.has_claims, world.bytes) = (group.claim.is_some(), desired.claim_bytes.unwrap_or(1));
@@ -196,7 +201,8 @@ impl Simulation {
                     .broken
                     .insert(u64::from_str_radix(&objects::template(&pod), 16).unwrap());
             }
-            let (stage, map) = (objects::tls_stage(&pod), objects::config_map(&pod).unwrap());
+            let stage = objects::tls_stage(&pod);
+            let map = objects::config_map(&pod).unwrap();
             assert!(self.maps.contains_key(&map), "{} has no config map", member.name);
             self.mounts.insert(member.name.clone(), (stage, map));
             self.stages.push(stage);
