@@ -51,6 +51,9 @@ const ELECTING: u8 = 1 << 7;
 pub struct Role {
     state: Mutex<State>,
     /// The state without its addresses, so that a query needs no lock and never sees half a transition.
+    ///
+    /// The `Release` store in `update` pairs with the `Acquire` load of each query. A thread that sees a new duty
+    /// therefore also sees the log mode, the ceiling and the history that `leave_duty` has set for it.
     summary: AtomicU8,
     /// The monotonic time, in milliseconds, at which the last election started.
     election_since: AtomicU64,
@@ -168,9 +171,12 @@ impl Role {
         };
         let region = if state.is_passive { PASSIVE } else { 0 };
         let election = if state.is_electing() { ELECTING } else { 0 };
+        // Only the start of an election sets the time. It precedes the summary, because `awaits_election` would
+        // otherwise combine the new election with the start of the previous one, and not wait.
         if election & !self.summary() != 0 {
             self.election_since.store(base::clock::monotonic().0, Ordering::Release);
         }
+        // The state is still locked, so concurrent transitions publish their summaries in the order of their states.
         self.summary.store(duty | control | region | election, Ordering::Release);
         Ok(())
     }

@@ -45,6 +45,7 @@ impl Node {
         let role = self.role();
         let settings = self.settings();
         let failure = self.data().failure();
+        // As in Redis, a maximum lag of 0 disables `min-replicas-to-write`.
         let has_few_replicas = settings.min_replicas_max_lag.get() > 0
             && (role.replication.good_replicas() as u64) < settings.min_replicas_to_write.count();
         when(self.has_snapshot_error(), gates::DISK)
@@ -134,10 +135,12 @@ impl Node {
 
     /// Stops the log from growing until a replica has taken over, or ends that.
     pub fn pause_for_failover(&self, exclusive: &Exclusive<'_>, is_paused: bool) {
+        // The announcement precedes the pause, which lets nothing more into the log.
         if is_paused {
             failover::announce_subscriptions(self, exclusive);
         }
         self.role().pause.set_failing_over(is_paused);
+        // The log of a standby primary grows through its link, which the pause alone does not stop.
         if is_paused {
             self.link_standby(exclusive, None);
         }

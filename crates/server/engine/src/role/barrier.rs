@@ -19,6 +19,10 @@
 //! guarantees. The watermarks therefore apply only up to the *ceiling*, the end of the log at the demotion. A full sync
 //! reuses offsets, and starts a new *generation*. A hold is never released in another generation or tenure than its own.
 //!
+//! The atomics that decide a release use `SeqCst`. An event loop stores the offset that it waits for and then loads the
+//! limit, while a publisher stores the limit and then loads that offset. With `Acquire` and `Release`, each could miss
+//! the other's store, and the reply would wait without a wake-up.
+//!
 //! `tests/barrier.rs` compiles this file with the atomics of `loom`, and contains all of its tests.
 
 use super::atomic::{AtomicBool, AtomicU64};
@@ -86,6 +90,7 @@ impl Limit {
 
     /// Returns whether the caller must wake every event loop. Each one then registers its remaining replies again.
     fn releases_replies(&self) -> bool {
+        // Of several concurrent publishers, only the one that takes the registration wakes the event loops.
         self.awaited.load(SeqCst) <= self.offset.load(SeqCst)
             && self.awaited.swap(LIFTED, SeqCst) != LIFTED
     }
@@ -99,6 +104,7 @@ pub struct Barrier {
     floor: Limit,
     /// The monotonic time, in milliseconds, from which all replies to writes are held.
     overdue_ms: AtomicU64,
+    /// Replies to reads wait like those to writes. The flag publishes no other data, so it is loaded with `Relaxed`.
     orders_reads: AtomicBool,
     /// On a replica, the end of the writes that it accepted as a primary.
     ceiling: AtomicU64,
@@ -150,15 +156,22 @@ impl Barrier {
     pub(super) fn check(&self, hold: Hold, now: Millis) -> Release {
         let offset = hold.offset.0;
         let needs_commit = hold.tenure != 0;
-        // The order of the loads ensures that the progress of a new tenure or generation never counts for this one.
+        // The commit offset is 0 until the tenure has committed its first record, and even a reply for offset 0 must
+        // wait for that record.
         let is_beyond_commit = || self.committed().0 < offset.max(1);
+        // A stalled tenure abandons only the replies that lack the commit; one that lacks only the lease can still
+        // pass. This is loaded before the commit offset and the lease, because a switchover raises both and then ends
+        // the tenure. In the other order, a reply could appear both uncommitted and abandoned, and be dropped.
         let is_abandoned =
             self.has_ended.load(SeqCst) || self.is_stalled.load(SeqCst) && is_beyond_commit();
         let is_uncommitted = needs_commit
             && self.commit.wait_while(offset, || is_beyond_commit() || self.lease_end() <= hold.at);
+        // On a demoted primary, the reply passes when the floor reaches the ceiling, so that is the offset to wake for.
         let capped = offset.min(self.ceiling.load(SeqCst));
         let waits =
             is_uncommitted || self.floor.wait_while(capped, || self.must_hold(hold.offset, now));
+        // These are loaded last. If the progress of a later generation or tenure has satisfied the limits above, these
+        // loads see that generation or tenure too, and the reply is dropped instead of sent.
         let is_outdated = self.generation.load(SeqCst) != hold.generation
             || needs_commit && self.tenure() != hold.tenure;
         if is_outdated || is_uncommitted && is_abandoned {
@@ -173,6 +186,7 @@ impl Barrier {
     /// Like `check`, for a message of a voter.
     pub(super) fn check_message(&self, hold: Hold) -> Release {
         let waits = self.stable.wait_while(hold.offset.0, || self.stable() < hold.offset);
+        // As in `check`, the generation is loaded after the limit.
         if self.generation.load(SeqCst) != hold.generation {
             Release::Drop
         } else if waits {
@@ -200,6 +214,7 @@ impl Barrier {
     /// Returns whether the watermarks hold a reply for `offset` at the monotonic time `now`. Costs two loads.
     #[inline]
     pub fn must_hold(&self, offset: Offset, now: Millis) -> bool {
+        // The first test is implied by the second, and only saves loading the ceiling when nothing is held.
         self.is_ahead(offset.0, now) && self.is_ahead_below_ceiling(offset, now)
     }
 
@@ -210,6 +225,8 @@ impl Barrier {
 
     fn is_ahead_below_ceiling(&self, offset: Offset, now: Millis) -> bool {
         let ceiling = self.ceiling.load(SeqCst);
+        // After a full sync, the ceiling is 0: the replica has no write of its own, so even an overdue fsync holds
+        // nothing.
         ceiling > 0 && self.is_ahead(offset.0.min(ceiling), now)
     }
 
@@ -228,6 +245,7 @@ impl Barrier {
     pub(crate) fn start_generation(&self) {
         // First, so that a loop that finds a reply released also finds the new generation.
         self.generation.fetch_add(1, SeqCst);
+        // The writes that a replica accepted as a primary are gone, and their offsets now belong to replicated writes.
         if self.ceiling.load(SeqCst) != LIFTED {
             self.set_ceiling(Some(Offset(0)));
         }
@@ -247,6 +265,7 @@ impl Barrier {
     /// Sets the monotonic time from which all replies to writes are held, regardless of their offsets; `None` means never.
     pub fn publish_overdue(&self, at: Option<Millis>) -> bool {
         let at = at.map_or(LIFTED, |at| at.0);
+        // Only a later deadline can release a reply, and only one that the floor covers.
         self.overdue_ms.swap(at, SeqCst) < at && self.floor.releases_replies()
     }
 
@@ -254,6 +273,7 @@ impl Barrier {
     pub fn publish(&self, which: Watermark, at: Option<Offset>) -> bool {
         let mut marks = self.marks.lock();
         marks[which as usize] = at.map_or(LIFTED, |at| at.0);
+        // Under the lock, so that the publisher of the other mark cannot overwrite this minimum with an older one.
         self.floor.offset.store(marks[0].min(marks[1]), SeqCst);
         drop(marks);
         self.floor.releases_replies()
@@ -276,6 +296,7 @@ impl Barrier {
 
     /// Starts the next tenure. The caller serializes this and the next four functions.
     pub(super) fn start_tenure(&self) {
+        // First, so that a reply of the old tenure that no longer finds `has_ended` set is dropped as outdated.
         self.tenure.fetch_add(1, SeqCst);
         self.commit.offset.store(0, SeqCst);
         self.lease_end.store(0, SeqCst);

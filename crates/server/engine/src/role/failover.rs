@@ -70,6 +70,7 @@ pub fn poll(node: &Node) {
         && is_due()
         && let Some(exclusive) = node.data().keyspace().global_lock.try_exclusive()
     {
+        // `is_due` ran without exclusive access, so the decision uses the offsets as they are now.
         let end = node.role().log.end();
         change(node, |failover, replicas| failover.handle_replicas(now, end, replicas));
         perform(node, &exclusive);
@@ -93,6 +94,7 @@ fn change<T>(node: &Node, change: impl FnOnce(&mut Failover, &[Candidate<'_>]) -
 
 fn perform(node: &Node, exclusive: &Exclusive<'_>) {
     loop {
+        // A separate statement, so that the state is unlocked before the action locks it again.
         let action = node.role().replication.state().failover.poll_action();
         match action {
             None => return,
@@ -102,6 +104,8 @@ fn perform(node: &Node, exclusive: &Exclusive<'_>) {
             Some(Action::Resume) => {
                 let successor = node.role().local_primary();
                 let now = base::clock::monotonic();
+                // Forwarding starts before the pause ends, or the parked writes would fail with `READONLY`. Without
+                // sentinels, nothing would confirm the new primary, so writes are not forwarded.
                 if successor.is_some() && is_watched(node) {
                     node.forward_writes_until(now + scaled(node, FORWARDING_MAX));
                 } else if successor.is_some() {

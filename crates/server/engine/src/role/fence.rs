@@ -33,6 +33,9 @@ const SUPERSEDED_HELD_MAX: Millis = Millis(60_000);
 const UNLIMITED: u64 = u64::MAX;
 
 /// The state shared with the embedded sentinel or the cluster bus. Times are monotonic milliseconds.
+///
+/// Each atomic is meaningful on its own. A change that blocks or unblocks clients takes effect through
+/// `Node::derive_gates`, which the waker or the thread that notices the change calls after the store.
 #[derive(Debug)]
 pub struct Fence {
     /// The end of the lease from the voters, or [`UNLIMITED`].
@@ -142,6 +145,7 @@ impl Fence {
 
     /// Records that the sentinel confirmed the primary at `now`.
     pub fn confirm(&self, now: Millis) {
+        // This confirmation rests on replies from before the pending request, so it must not lift the block.
         if self.needs_recheck.load(Ordering::Acquire) {
             return;
         }
@@ -155,6 +159,8 @@ impl Fence {
     /// Blocks clients from `now` until the embedded sentinel, if any, has queried the others again. A restarted primary
     /// may be about to be replaced.
     pub fn request_recheck(&self, now: Millis) {
+        // Without a sentinel, nothing would lift the block. It is stored before the request, so the sentinel that takes
+        // the request (`AcqRel`) also sees the block that its confirmation must lift.
         if self.confirmed_at.load(Ordering::Acquire) != 0 {
             self.held_until.store((now + HELD_MAX).0, Ordering::Release);
             self.needs_recheck.store(true, Ordering::Release);
@@ -179,6 +185,7 @@ impl Fence {
     pub(crate) fn begin(&self, now: Millis) -> bool {
         let confirmed_at = Millis(self.confirmed_at.load(Ordering::Acquire));
         let was_paused = confirmed_at.0 != 0 && now.since(confirmed_at) > PAUSE_MIN;
+        // Every event loop notices the pause. The swap returns an expired time only to the first, which logs it.
         was_paused && self.held_until.swap((now + HELD_MAX).0, Ordering::AcqRel) <= now.0
     }
 

@@ -38,6 +38,8 @@ impl LastWrites {
 
     /// Records a write that ends at `end`.
     pub(super) fn record(&self, end: Offset, written: Written<'_, '_>) {
+        // The writer holds the shard's lock, so the ends of one shard only grow, and a plain store suffices. Writers
+        // that hold different locks share `anywhere`, which therefore needs the maximum.
         let store = |shard| self.of(shard).store(end.0, SeqCst);
         if let Written::Shard(shard) = written {
             store(shard);

@@ -79,6 +79,9 @@ pub struct Lossless {
     /// The latest time for which a reply awaits a confirmation of the lease.
     pub(super) wanted: AtomicU64,
     /// The replicas thread must be woken when more of the log is committed.
+    ///
+    /// That thread sets the flag and then loads the stable offset, and a publisher does the reverse. `SeqCst` ensures
+    /// that one of them sees the other's store.
     pub(super) is_commit_awaited: AtomicBool,
     pub(super) last_writes: LastWrites,
     /// The position of a log with an uncommitted tail, and the offset at which that starts.

@@ -78,6 +78,7 @@ impl Node {
     ) -> Result<(), RegionError> {
         let role = self.role();
         let before = self.role().standby.state();
+        // A repeated request still has work to do if the fence of the first one could not be saved.
         if before == state && !role.standby.status().is_unsaved {
             return Ok(());
         }
@@ -87,6 +88,8 @@ impl Node {
             return Err(RegionError::FailingOver);
         }
         let is_promotion = changes_mode && role.is_standby();
+        // A promotion makes this data the source of all regions. A failed node may do that only with the
+        // administrator's consent, and never in the middle of a reload, when it has no keys.
         let accepts_damage = is_promotion && self.data().failure().has_failed();
         let may_accept =
             self.settings().replica_allow_incomplete_promotion.get() && !self.data().is_loading();
@@ -96,6 +99,7 @@ impl Node {
             ));
         }
         before.assert_successor(&state, is_promotion);
+        // The state is saved before it applies. Otherwise a restart could undo a change that clients have seen.
         let saved = self.services().standby().map_or(Ok(()), |service| service.save(&state));
         // A full disk must not leave two regions active. The error makes the promoted region repeat its request.
         if saved.is_err() && !state.is_fenced() {
@@ -155,6 +159,8 @@ impl Node {
         let has_data = || self.role().log.end().0 > 0 || replication.state().link.ever_synced;
         // The data of a failed voter may differ from its log, and another voter replaces it.
         let is_failed_voter = self.role().is_voter() && self.data().failure().has_failed();
+        // A primary has the authoritative data, and a replica has current data while its link is up. A standby primary
+        // may be without a source for long, and its replicas must be able to sync meanwhile.
         !self.role().is_replica() && !is_failed_voter
             || replication.is_link_up()
             || self.role().is_standby() && has_data() && !self.data().failure().has_failed()
@@ -197,6 +203,7 @@ impl Node {
         let routes = self.data().slots().routes();
         let is_owner = released.iter().any(|slot| routes.owner(slot) == Owner::Me);
         let mut status = self.role().standby.status();
+        // Only `note_slot_change` starts the wait, so one that the driver has ended by clearing the time stays ended.
         status.held_since = status.held_since.filter(|_| is_owner);
         status.held_since.is_some() && self.role().is_standby()
     }

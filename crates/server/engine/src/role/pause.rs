@@ -27,6 +27,9 @@ pub enum Extent {
 }
 
 /// The pauses in effect.
+///
+/// A pause delays commands through an admission check. The function that starts it stores it before calling
+/// `Node::derive_gates`, so a thread that finds the check active also finds the pause.
 #[derive(Debug, Default)]
 pub struct Pause {
     /// The client pause, packed by [`ClientPause`] into one word so that concurrent updates are not lost.
@@ -102,6 +105,7 @@ impl Pause {
 
     /// Records that the clients that connect until `until` take this demoted node for the primary.
     pub(super) fn set_advertised_until(&self, until: Millis) {
+        // The stored time is exclusive, so that the initial 0 matches no client.
         self.advertised_until.store(until.0 + 1, Ordering::Release);
     }
 

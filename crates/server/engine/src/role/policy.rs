@@ -96,6 +96,7 @@ impl Role {
 
     /// Returns whether a promotion starts a history. In a passive region, it remains that of the active one.
     pub fn has_own_history(&self) -> bool {
+        // A voter logs its own terms even in a fenced region, so it needs a history of its own there too.
         self.summary() & (PASSIVE | VOTER) != PASSIVE
     }
 

@@ -55,8 +55,12 @@ impl Node {
     /// set for the request that a shutdown waits for.
     pub fn may_extend_log(&self, is_for_shutdown: bool) -> bool {
         let pause = &self.role().pause;
+        // A shutdown needs a final offset. The only exception is its own request, while it still waits for the
+        // replicas.
         let is_stopped =
             pause.is_stopping() && !(is_for_shutdown && pause.stop_deadline().is_some());
+        // A switchover waits for a replica to reach the end of the log, which must not move. After a process pause,
+        // this node may have been replaced, and even a PING would make its log diverge from that of its successor.
         self.originates()
             && !pause.is_failing_over()
             && !is_stopped
@@ -99,6 +103,7 @@ impl Node {
             || self.role().pause.is_failing_over() && self.role().is_replica();
         // A parked EXEC is flagged as blocked, but still gets a reply (`pipeline/switchover.rs`).
         let is_blocked = client.is_blocked() && client.watching() == 0;
+        // With these settings, a replica forwards writes at any time, so the last request still reaches the primary.
         let forwards = self.settings().replica_forward.get()
             && self.disconnects_writers()
             && self.role().is_replica();
@@ -130,6 +135,8 @@ impl Node {
     /// at `before` and this one at `now`. Called before any command runs.
     #[inline]
     pub fn check_fence(&self, before: Millis, now: Millis) {
+        // A lease ends without any event, so each iteration checks the time. That is needless if the fence is already
+        // closed, on a replica (`MUTE`), and on a lossless primary (`COMMIT`), whose barrier has its own lease.
         if now.since(before) > PAUSE_MIN {
             self.handle_process_pause(now, now.since(before).0);
         } else if self.role().fence.has_lease_ended(now)

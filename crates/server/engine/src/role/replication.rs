@@ -175,11 +175,15 @@ impl State {
 #[derive(Debug)]
 pub struct Replication {
     state: Mutex<State>,
+    /// An input of the admission checks, like `link_up`. Both are atomics so that those can be derived without `state`,
+    /// which must not be locked under a shard lock.
     good_replicas: AtomicUsize,
     link_up: AtomicBool,
+    /// The number of sessions and threads that wait for acknowledgments.
     waiting: AtomicUsize,
     /// The number of sessions that wait for the AOF of a replica.
     waiting_for_sync: AtomicUsize,
+    /// A wait has started since the replicas were last sent a request for acknowledgments.
     acks_wanted: AtomicBool,
     stream_db: AtomicU32,
     output_buffer_bytes: AtomicUsize,
@@ -320,6 +324,7 @@ impl Replication {
     /// Records that a session starts or stops waiting for acknowledgments.
     pub fn note_waiting(&self, begins: bool) {
         if begins {
+            // The driver takes the request only while the count is positive, so both precede the wake-up.
             self.waiting.fetch_add(1, Ordering::AcqRel);
             self.acks_wanted.store(true, Ordering::Release);
             self.waker.wake();

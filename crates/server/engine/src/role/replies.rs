@@ -38,6 +38,7 @@ impl Node {
     /// Makes the reply to a command that has read only the shards in `locks` wait for no other writes than theirs.
     #[inline(never)]
     pub(crate) fn narrow_hold(&self, client: &ClientInfo, locks: &LockSet<'_>) {
+        // Without a list of shards, the command may have read any, and the reply still waits for the end of the log.
         if let Some(shards) = locks.indexes() {
             client.narrow_hold(self.role().lossless.last_writes.end(shards));
         }
@@ -45,6 +46,7 @@ impl Node {
 
     /// Returns whether this is a lossless primary that has committed all writes to `shards`.
     pub(crate) fn has_committed(&self, shards: impl Iterator<Item = u16>) -> bool {
+        // The offset is 0 until the tenure has committed its first marker. Until then, no earlier write is safe either.
         self.commit_offset() >= self.role().lossless.last_writes.end(shards).max(Offset(1))
     }
 
@@ -109,6 +111,7 @@ impl Node {
     /// Blocks until the group has committed the point of a snapshot, which [`Node::hold_for_message`] has returned. Returns false
     /// if that takes too long, or once `is_needed` returns false.
     pub fn await_snapshot_commit(&self, hold: Hold, is_needed: impl Fn() -> bool) -> bool {
+        // The commit needs the AOF writer and the replicas, which may not have been passed the end of the log yet.
         self.flush_log();
         let deadline = clock::monotonic() + SNAPSHOT_WAIT_MAX;
         loop {
@@ -124,6 +127,7 @@ impl Node {
 
     /// Blocks until `hold` is released. Returns false if it never will be. Not for event loops.
     pub(crate) fn await_release(&self, hold: Hold) -> bool {
+        // The hold may wait for writes of this thread, which no event loop has flushed.
         self.flush_log();
         loop {
             match self.check_hold(hold, clock::monotonic()) {

@@ -195,6 +195,8 @@ impl State {
         }
         // In a fenced region, an elected primary rejects writes, but must still log its terms.
         let stands_by = next.is_passive && !next.is_voter();
+        // In a passive region, the primary is a standby primary, and it becomes a real one when the region is promoted.
+        // A standby primary that joins a lossless group has no duty until the voters give it one.
         match next.duty {
             Duty::Primary if stands_by => next.duty = Duty::Standby(None),
             Duty::Standby(_) if next.is_voter() => next.duty = Duty::Detached,

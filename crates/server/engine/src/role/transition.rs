@@ -93,11 +93,13 @@ impl Node {
             && (before.duty != after.duty || matches!(event, Event::Assign(..) | Event::Follow(_)));
         if relinks {
             base::invariant!(exclusive.is_some(), "{event:?} without exclusive access");
+            // Before the update, so that no thread sees the new duty with the old log mode or history.
             self.leave_duty(&before, &after, event);
         }
         // An event that needs no exclusive access may have intervened. It affects neither the duty nor what is legal.
         role.update(|state| state.next(event, is_clustered))?;
         self.derive_gates();
+        // After the admission checks, because the clients and drivers that this wakes act on them at once.
         if relinks {
             self.enter_duty(&before, &after);
         }
@@ -119,6 +121,7 @@ impl Node {
         if before.is_replica() != after.is_replica() {
             // An extension was granted for the previous term as the primary.
             role.fence.extend_lease(base::clock::monotonic(), Millis(0));
+            // After a demotion, replies to earlier writes must still wait, but the new stream must not delay any.
             role.barrier.set_ceiling(after.is_replica().then(|| role.log.end()));
             role.replication.state().reports_demotion = reports_demotion;
         }
@@ -127,11 +130,13 @@ impl Node {
         }
         role.log.set_mode(if after.is_replica() { Mode::Proxy } else { Mode::Originate });
         self.settings().replicaof.set(after.local_primary().map(Arc::new));
+        // Forwarding belongs to the previous change of the role. A switchover starts it again after this transition.
         role.pause.forward_writes_until(Millis(0));
     }
 
     /// Starts the history and the epoch of a promoted replica.
     fn branch_history(&self) {
+        // The epoch is saved before it is used, so that a restart cannot return to the previous one.
         if let Err(error) = self.save_next_epoch() {
             // The group has no other primary, and the replication thread retries the save.
             tracing::error!("{error}. Promoting this node anyway");
@@ -173,6 +178,7 @@ impl Node {
     /// Unblocks all blocked clients because this node has become a replica.
     fn end_waits(&self) {
         for waiting in self.connections().waiters().all() {
+            // If the claim fails, another thread is already replying to the client.
             if waiting.claim() {
                 self.connections().waiters().remove(&waiting);
                 self.connections().loops().answer(waiting, Answer::RoleChanged, Offset(0));

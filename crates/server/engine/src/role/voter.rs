@@ -80,6 +80,7 @@ impl Node {
         let role = self.role();
         // A server that has left its group may have an uncommitted tail until it replicates again.
         (role.is_voter() || role.is_lossless() && !self.serves_syncs()).then(|| {
+            // The flag precedes the load, so a commit in between is either returned or followed by a wake-up.
             role.lossless.is_commit_awaited.store(true, Ordering::SeqCst);
             role.barrier.stable()
         })
@@ -137,6 +138,7 @@ impl Node {
         let was_member = self.role().is_voter();
         *lossless.status.lock() = Status { membership, ..Status::default() };
         self.settings().lossless.set(membership != Membership::Off);
+        // Outside lossless mode, replies need no commit, so those that still wait are sent instead of dropped.
         if membership == Membership::Off {
             self.close_tenure(true);
         }
@@ -168,6 +170,7 @@ impl Node {
         let role = self.role();
         let address = primary.map(|primary| primary.address.clone());
         // A new connection replaces one that a partition may have broken. A full sync has its own timeout.
+        // The link is retained only if it stays absent, or if a full sync from the same primary is in progress.
         let continues = role.local() == super::LocalRole::Replica(address.clone())
             && (primary.is_none() || role.replication.state().link.state == LinkState::Sync);
         if !continues {
@@ -188,6 +191,7 @@ impl Node {
         }
         // A promotion increments the epoch.
         role.observe_epoch(marker.term.saturating_sub(u64::from(is_promotion)));
+        // Before the records are appended, because only a primary may log. Commands wait until the tenure has started.
         self.apply_event(Some(exclusive), &Event::Elect);
         // The ledger is repeated, because a server that has just been added may not have retained it.
         let cluster = self.services().cluster();
@@ -199,6 +203,7 @@ impl Node {
         self.append_record(&marker.to_string());
         let replid = role.replication.state().history().replid;
         let mut inputs = role.lossless.inputs.lock();
+        // A later marker of the same tenure only replaces the voters that count for the commit offset.
         if let Some(tenure) = &mut inputs.tenure {
             base::invariant!(
                 tenure.marker.at < marker.at,
@@ -259,6 +264,7 @@ impl Node {
     fn close_tenure(&self, is_complete: bool) {
         let barrier = &self.role().barrier;
         let mut inputs = self.role().lossless.inputs.lock();
+        // The limits are raised before the tenure ends. An event loop that saw the end first would drop its replies.
         if inputs.tenure.take().is_some() && is_complete {
             barrier.publish_commit(Offset(u64::MAX));
             barrier.publish_lease(Millis(u64::MAX));
@@ -271,6 +277,8 @@ impl Node {
     /// Changes the barrier if a tenure is running, and wakes the event loops if `change` returns true.
     fn in_tenure(&self, change: impl FnOnce(&Barrier, &super::lossless::CommitInputs) -> bool) {
         let inputs = self.role().lossless.inputs.lock();
+        // The lock keeps the tenure from ending or restarting during the change, which would otherwise count for the
+        // next.
         let releases = inputs.tenure.is_some() && change(&self.role().barrier, &inputs);
         drop(inputs);
         if releases {
@@ -300,6 +308,7 @@ impl Node {
         let role = self.role();
         let began = base::clock::monotonic();
         let Some(service) = self.services().lossless() else { return };
+        // The count includes the primary, so below 2 there is no voter that could take over.
         if !role.is_voter() || role.is_replica() || role.lossless.status().in_sync < 2 {
             return;
         }
@@ -307,6 +316,8 @@ impl Node {
         let timeout = Millis(self.settings().lossless_election_timeout.count());
         service.submit(LosslessRequest::Switchover { target: None, timeout: Some(timeout) }, None);
         let is_pending = |now: Millis| {
+            // The driver starts the switchover asynchronously and may refuse it, so the wait for its start is limited.
+            // After that, the node stays while commands are paused, and while it forwards writes for its clients.
             let is_starting =
                 !role.is_replica() && now.since(began) < timeout.min(SWITCHOVER_START_MAX);
             let is_running = role.is_switching() || role.pause.is_forwarding(now);
@@ -352,6 +363,7 @@ impl Node {
 
     /// Makes the driver confirm that this node was still the primary at `at`, unless the lease covers that time.
     pub(super) fn request_confirmation(&self, at: Millis) {
+        // If another reply has already requested this time or a later one, that confirmation covers this reply too.
         if self.role().barrier.lease_end() <= at
             && self.role().lossless.wanted.fetch_max(at.0, Ordering::SeqCst) < at.0
             && let Some(service) = self.services().lossless()
@@ -374,6 +386,8 @@ impl Node {
         if !self.commits_replies() {
             return;
         }
+        // The tenure is read before the offsets, so that the comparison below detects offsets from an earlier one. The
+        // end is read after the durable offset, which caps the commit offset and so cannot exceed that end.
         let tenure = self.role().barrier.tenure();
         let Some(durable) = self.persistence().append_only().durable() else { return };
         let end = self.role().log.end();
@@ -385,6 +399,7 @@ impl Node {
                 "committed {offset:?}, but the log ends at {end}"
             );
             offset.is_some_and(|offset| {
+                // Both limits must advance, so this does not use `||`.
                 barrier.publish_stable(offset) | barrier.publish_commit(offset)
             })
         });
@@ -398,6 +413,7 @@ impl Node {
         let request = self.role().lossless.truncation.lock().take();
         let Membership::Member { group, .. } = role.lossless.membership() else { return None };
         let own = Position::of(group, role.lossless.records().marker.as_deref(), role.log.end());
+        // The offset was computed for one position of the log. At any other, it might drop committed writes.
         request.filter(|(from, _)| *from == own).map(|(_, end)| end)
     }
 
@@ -409,6 +425,7 @@ impl Node {
         };
         let own = self.role().lossless.records().marker;
         let own = Position::of(group, own.as_deref(), self.role().log.end());
+        // A log without a marker of this group has acknowledged nothing to it, so any snapshot may replace it.
         own.term == 0 || Position::of(group, snapshot.lossless.marker.as_deref(), offset) >= own
     }
 }
