@@ -77,6 +77,7 @@ impl Worker<'_> {
             }
             None => 0,
         };
+        // A failed or large command is accounted at once, because the rest of this function counts or logs it.
         if shares && !failed && bytes_in + bytes_out <= SHARED_BYTES_MAX && earlier < SHARERS_MAX {
             self.timing.sharers = Some((command, earlier + 1));
             return;
@@ -122,6 +123,7 @@ impl Worker<'_> {
         let settings = self.node.settings();
         let beyond = |threshold: i64, least: i64| threshold < 0 || threshold > least;
         let bytes = SHARED_BYTES_MAX.cast_signed();
+        // A command that defers its reading skips the command logs and the usage, so none of them may apply to it.
         beyond(settings.slowlog_log_slower_than.get(), DETECTABLE_US)
             && beyond(settings.commandlog_request_larger_than.get(), bytes)
             && beyond(settings.commandlog_reply_larger_than.get(), bytes)

@@ -175,6 +175,7 @@ impl Worker<'_> {
         if !current() {
             return Ok(ApplyResult::Overtaken);
         }
+        // A shortcut for the most common request, which cannot be any of the commands that are tested below.
         if let Some(command) = prepared.command
             && writes_one_key(&prepared)
             && session.queue.is_none()
@@ -248,11 +249,13 @@ impl Worker<'_> {
                 || !self.may_read_under_locks(session.db, requests));
         if may_fill_memory || requests.iter().any(|(_, prepared)| runs_script(prepared)) {
             let reservation = self.reserve();
+            // The thread has left its batch to wait for the reservation, so the role may have changed.
             if !current() {
                 return Ok(ApplyResult::Overtaken);
             }
             let apply = |call: &mut Call<'_, '_>| call.apply(requests, raw);
             let applied = self.run_with_reservations(&reservation, session, reply, apply);
+            // `resume_delayed_clients` enters a batch of its own.
             drop(reservation);
             self.leave();
             self.resume_delayed_clients();
@@ -261,6 +264,7 @@ impl Worker<'_> {
         }
         if all {
             return self.exclusive(|worker, exclusive| {
+                // The role may have changed during the wait for the lock.
                 if !current() {
                     return Ok(ApplyResult::Overtaken);
                 }
@@ -270,6 +274,7 @@ impl Worker<'_> {
         }
         loop {
             let locks = LockSet::keys(keyspace, &mut shards);
+            // Reservations are made under the shard locks, so the check is exact only after those have been acquired.
             let mut is_reserved = self.is_reserved(requests, &shards);
             if let Some(mut locks) = locks.filter(|_| !is_reserved) {
                 let db = (requests.len() == 1).then_some(session.db);
@@ -285,6 +290,7 @@ impl Worker<'_> {
                 }
             }
             self.leave();
+            // The thread waits outside its batch, because a script may need exclusive access before it can finish.
             if is_reserved {
                 std::thread::park_timeout(POLL_INTERVAL);
             } else {

@@ -194,6 +194,7 @@ impl RequestBatch {
             let is_short = command.is_one_key && (flags.has(Flag::Fast) || flags.has(Flag::Quick));
             // The deletion of an expired key is `DEL key`.
             let has_only_a_key = pending.ranges.1 - pending.ranges.0 == 2;
+            // A link can lead to a key in the shard of another thread, and `push_from` cannot copy an inline command.
             (is_short || has_only_a_key)
                 && pending.prepared.key_index > 0
                 && command.scope == Scope::Keys

@@ -66,6 +66,7 @@ impl Call<'_, '_> {
         let node = self.worker.node;
         let now = self.worker.now;
         let session = &mut *self.session;
+        // Monitors have already seen the request of a served waiter, when it blocked.
         let is_monitored = node.connections().monitors().any() && !session.served;
         self.worker.effects.begin(node);
         // Earlier changes of the transaction are not in the log yet either.
@@ -98,6 +99,8 @@ impl Call<'_, '_> {
         if is_monitored && !matches!(outcome, Outcome::Parked) {
             self.worker.effects.feed_monitors(node, self.session, &command.command.spec, request);
         }
+        // The reply writer drops what exceeds the budget, so a handler can succeed with an incomplete reply. A command
+        // that lacked only the memory of the process, and has not written, may get it in a later run.
         if let Err(limit) = budget.status()
             && matches!(outcome, Outcome::Done)
         {
@@ -115,12 +118,15 @@ impl Call<'_, '_> {
     #[cold]
     fn defer(&mut self, command: &CommandEntry, budget: &Budget<'_>) -> bool {
         let session = &*self.session;
+        // Only a client's own request is still in the input buffer, from which it can run again.
         let is_request = !session.executing && !session.served && session.script_us.is_none();
+        // A write can run again only if it has left no change in the batch, which the second run would repeat.
         let is_repeatable = if command.flags.has(Flag::Write) {
             !self.worker.effects.has_unlogged_changes()
         } else {
             command.is_repeatable_read()
         };
+        // The enclosing transaction or script may be rerun instead, as a whole.
         if is_repeatable && session.executing {
             self.worker.unmet_bytes = budget.needed_bytes();
         }
@@ -293,6 +299,7 @@ impl Call<'_, '_> {
         if let Some(end) = self.worker.effects.perform_command(self.worker.node, locks) {
             self.session.note_write(end, self.worker.node.role().barrier().generation());
         }
+        // Waiters run after the command is logged, so that a pop follows the push that has served it.
         if self.worker.effects.has_ready() {
             self.worker.serve(self.locks, self.exclusive);
         }
@@ -306,6 +313,7 @@ fn configure_lookups(cx: &mut Context<'_>, request: Request<'_>) {
     if session.no_touch {
         keys.without_touching();
     }
+    // Writable replicas and change listeners both turn `expires` off, so the usual write pays for only one branch.
     if !keys.expires() && command.flags.has(Flag::Write) {
         keys.ending_in_a_pause();
         if node.role().is_replica() && !session.info.primary {

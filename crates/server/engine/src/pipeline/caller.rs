@@ -122,6 +122,8 @@ impl ScriptMemory {
             let copies = log_copies(node);
             let queued_bytes = if copies > 0 { self.writes * QUEUED_BYTES } else { 0 };
             let bytes = logged_bytes + queued_bytes;
+            // A write that only deletes may use memory up to a higher level, so that a full process can still be
+            // emptied.
             if command.may_allocate() {
                 let len = usize::try_from(request.encoded_bytes()).unwrap_or(usize::MAX);
                 node.reserve_memory(bytes + STEP_BYTES.max(len * (1 + copies)))
@@ -220,6 +222,7 @@ impl Caller<'_, '_> {
 
     /// Stops the script of an endpoint client, which expects the result of a single server or an error that `pcall` cannot hide.
     fn abort_on_endpoint(&mut self, error: impl FnOnce() -> CommandError) {
+        // An earlier reason to stop takes precedence, such as a restart on the script thread.
         if self.end.is_none() && self.call.session.info.has(ClientFlag::AllShards) {
             self.end = Some(AbortReason::NotLocal);
             self.not_local = Some(error());
@@ -269,6 +272,7 @@ impl Caller<'_, '_> {
         request: Request<'_>,
         first: Option<(&[u8], KeyLocation)>,
     ) -> Result<(), AbortReason> {
+        // The undo log covers only the shards of named keys.
         if command.scope_of(request) == Scope::All || command.flags.has(Flag::EntersShards) {
             return Err(AbortReason::Irreversible);
         }
@@ -373,6 +377,7 @@ impl Caller<'_, '_> {
                     &CommandError::Redirect(Redirect::TryAgain),
                 ));
             }
+            // The change of the owner may need exclusive access, so the thread waits outside its batch.
             self.call.worker.reader_slot.leave();
             thread::park_timeout(POLL_INTERVAL);
             self.call.worker.reader_slot.enter();
@@ -394,6 +399,7 @@ impl Caller<'_, '_> {
         let Err(denial) = session.ask_user(|user| user.check(acl_request)) else { return Ok(()) };
         self.refused.push(acl_request.refused(denial, Context::Lua, &session.info));
         let reason = accounts::reason(denial, &command.full_name, &session.info);
+        // A speculative run may restart on the script thread, and would then log the denial twice.
         if self.call.program.is_some() {
             self.note_refused();
         }
@@ -403,6 +409,7 @@ impl Caller<'_, '_> {
     /// Stops the `BUSY` replies that this script, which has finished, has caused.
     pub(super) fn end_busy_replies(&mut self) {
         let node = self.call.worker.node;
+        // Dropping the guard clears `is_late`, which must precede the derivation of the admission checks.
         if node.scripts().long_scripts().is_late() && self.shown.take().is_some() {
             node.derive_gates();
         }
@@ -525,6 +532,7 @@ impl Host for Caller<'_, '_> {
 
     fn reserve(&mut self, grown_bytes: usize, bytes: usize) -> bool {
         let node = self.call.worker.node;
+        // The earlier reservation has been allocated by now, and would count twice.
         self.memory.reservation = None;
         // A replica must run whatever its primary has run.
         if !self.call.session.is_replaying {
@@ -557,6 +565,8 @@ impl Host for Caller<'_, '_> {
         if self.shown.as_ref().is_some_and(RunningGuard::is_killed) {
             self.end.get_or_insert(AbortReason::Killed);
         } else if is_late && self.shown.as_ref().is_some_and(RunningGuard::is_abandoned) {
+            // The script's writes stay in the dataset but never reach the log, so the node must fail before they are
+            // dropped.
             self.call.worker.node.fail("A failover has aborted a long script that had written");
             self.call.worker.is_script_abandoned = true;
             self.end.get_or_insert(AbortReason::Killed);

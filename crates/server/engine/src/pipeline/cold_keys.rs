@@ -188,6 +188,7 @@ impl Call<'_, '_> {
             return Ok(());
         }
         let keys = self.all_needed_keys(command, request);
+        // A lease is tried only once, and only if offloading can make room for it or the process has that room already.
         let may_find_room = tier.can_free() || demand.peak_bytes() <= node.free_bytes();
         if !had_lease && may_find_room && demand.fits_together(node, self.resident_bytes(&keys)) {
             let (lease, pending) = Lease::new(keys, demand.total_bytes);
@@ -225,11 +226,13 @@ impl Call<'_, '_> {
         let Some(tier) = node.tier() else { return Ok(()) };
         let mut demand = self.demand(command, request);
         if !demand.is_small(node) && (demand.fits_in_turn(node) || self.session.is_replaying) {
+            // The `tier` thread and the readers need these shards. The reservations keep other commands out meanwhile.
             self.unlock_shards();
             let (_lease, pending) =
                 Lease::new(self.all_needed_keys(command, request), demand.total_bytes);
             let (sender, completion) = mpsc::channel::<()>();
             tier.lease(pending, sender);
+            // Nothing is ever sent: the sender is dropped when the values have been loaded.
             let _disconnected = completion.recv();
             self.reserve_key_shards(command, request);
             demand = self.demand(command, request);
@@ -329,6 +332,8 @@ impl Call<'_, '_> {
     ) -> Outcome {
         let node = self.worker.node;
         let db = self.session.db;
+        // The stub of a changed value would be outdated. The script thread unlocks its shards after each command
+        // anyway.
         if node.tier().is_none() || command.may_change || self.program.is_some() {
             return self.run_any(command, request, first);
         }

@@ -139,6 +139,7 @@ impl CopySource {
                 break;
             }
             drop(shard);
+            // The script that holds the reservation may need this shard or exclusive access before it can finish.
             reader_slot.leave();
             thread::park_timeout(POLL_INTERVAL);
         }
@@ -226,6 +227,7 @@ impl Worker<'_> {
         let mut output = std::mem::replace(&mut self.interpreter, usual).final_debugger_reply();
         self.count_lua();
         output.extend_from_slice(&reply);
+        // The connection has left its event loop, so this thread applies the reply barrier itself.
         let is_valid = self.node.await_release(self.node.role().barrier().hold(session.last_write));
         if let Some(mut debugger) = self.debugger.take().filter(|_| is_valid) {
             debugger.console.send(&output);

@@ -118,6 +118,7 @@ impl Worker<'_> {
     /// Returns whether `request` must be parked before it joins `queue`. Short requests add up, so the room is checked in steps.
     #[inline]
     pub(super) fn awaits_queue_room(&mut self, queue: &Queue, request: Request<'_>) -> bool {
+        // A small queue is not worth a measurement, and a broken one stores nothing more.
         if queue.len_bytes < UNRESERVED_REQUEST_BYTES / 4 || queue.broken {
             return false;
         }
@@ -130,6 +131,7 @@ impl Worker<'_> {
 
     /// Reserves `bytes`. Returns `None` if the caller must park the request.
     pub(super) fn reserve_or_defer(&mut self, bytes: usize) -> Option<Uncounted> {
+        // A worker whose owner cannot park requests runs them without a reservation.
         if !self.node.needs_reservation(bytes) || !self.defers {
             return Some(Uncounted::new(self.node, 0));
         }

@@ -93,6 +93,7 @@ impl Worker<'_> {
     /// Returns the error that prevents the queued commands from running; the node's state may have changed since they
     /// were queued. All commands are checked up front, so that a transaction runs completely or not at all.
     pub(super) fn exec_refusal(&mut self, session: &mut Session) -> Option<CommandError> {
+        // With the queue in the session, the checks would treat each command as one that is being queued.
         let queue = session.queue.take()?;
         session.executing = true;
         let refusal = queue.requests.iter().find_map(|owned| {
@@ -100,6 +101,7 @@ impl Worker<'_> {
             let queued = self.node.table().resolve(request)?;
             match self.check_admission(session, queued, request) {
                 Verdict::Refuse(error) => Some(error),
+                // Delays were decided for `EXEC` as a whole, so only refusals matter.
                 Verdict::Pass | Verdict::Wait => self.refuse_script(session, queued, request),
             }
         });
@@ -294,10 +296,13 @@ impl Call<'_, '_> {
             if self.worker.not_local.is_some() {
                 break;
             }
+            // This precedes the update below: the command that has run out of memory has changed nothing, even if it is
+            // a write.
             if has_only_read && self.worker.unmet_bytes > 0 {
                 self.session.executing = false;
                 return Err(Shortage(self.worker.unmet_bytes));
             }
+            // After any other command, the transaction can no longer run again, and must complete.
             has_only_read &= queued.is_repeatable_read();
             match budget.check_replies(self.reply, start) {
                 Ok(()) => {}
@@ -321,6 +326,7 @@ impl Call<'_, '_> {
         command: &'static CommandEntry,
         overdraft: &mut Overdraft,
     ) -> bool {
+        // A replayed transaction must apply whatever its primary has run.
         let is_refused = command.may_allocate()
             && !self.session.is_replaying
             && overdraft.is_exceeded(self.worker.node);

@@ -64,6 +64,8 @@ impl Context<'_> {
         }
         fan_out::check_state(&slots.routes(), node.settings().cluster_allow_reads_when_down.get())?;
         if node.check_coverage(&coverage).is_ok() {
+            // This node has all slots. The check is repeated afterwards, because a slot can leave while the query reads
+            // it.
             query(self, &coverage)?;
             return self.check_coverage_if_done(&coverage);
         }
@@ -114,6 +116,7 @@ impl Context<'_> {
     }
 
     fn check_coverage_if_done(&self, coverage: &Coverage) -> CommandResult {
+        // A query that replies later has not read its keys yet, and makes this check itself.
         if matches!(self.outcome, Outcome::Done) {
             self.node.check_coverage(coverage)
         } else {

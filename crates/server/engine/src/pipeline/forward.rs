@@ -58,6 +58,8 @@ impl Worker<'_> {
             plan_without_keys(&case)
         } else if node.is_for_primary(&case) {
             if !node.can_forward_to_primary(session, command) {
+                // The client has to reconnect to reach the primary. During a switchover, it would be sent back to this
+                // node, so it waits until a sentinel has announced the new primary and marked it as leaving.
                 let leaves = session.info.is_leaving()
                     || node.disconnects_writers() && !node.is_switching_over(&session.info);
                 return if leaves { Outcome::Abort } else { Outcome::Parked };
@@ -104,6 +106,7 @@ impl Worker<'_> {
         {
             return None;
         }
+        // A client of the normal port understands redirections, and receives `error` whenever forwarding is impossible.
         let legacy = Some(error).filter(|_| !is_endpoint);
         let plan =
             plan_in_cluster(&Admission { node: self.node, session, command, request }, legacy);
@@ -148,6 +151,7 @@ impl Worker<'_> {
         session.info.set_blocked(false);
         let is_broken = session.queue.as_ref().is_some_and(|queue| queue.broken);
         match plan {
+            // This node has rejected a queued command, so it replies `EXECABORT` itself.
             _ if is_broken && command.flags.has(Flag::RunsQueued) => {
                 return self.exec(session, command, request, out);
             }
@@ -287,6 +291,7 @@ fn block(
 
 fn primary_fallback(node: &Node, session: &Session) -> Fallback {
     let is_switchover = node.is_switching_over(&session.info);
+    // Forwarding is in its final grace period, which starts when a sentinel confirms the new primary.
     let is_announced =
         !node.role().pause().is_forwarding(base::clock::monotonic() + forwarding_grace(node));
     if is_switchover && is_announced && !node.is_forwarding_enabled(&session.info) {
@@ -358,12 +363,15 @@ fn plan_in_cluster(case: &Admission<'_>, legacy: Option<&CommandError>) -> Plan 
     let Slot(slot) = Slot::of(first);
     let other = keys.find(|key| Slot::of(key).0 != slot);
     let is_queued = session.queue.is_some() && !runs_queued;
+    // Only the endpoint splits transactions, and WATCH needs a single `EXEC` that it can abort.
     let may_split = node.settings().endpoint_split_transactions.get()
         && legacy.is_none()
         && session.watched.is_none();
+    // `other` is a key outside the first key's slot. Without an operation, the client receives `CROSSSLOT`.
     let operation: Option<Box<dyn Operation>> = match (other, forwarding) {
         (Some(_), Forwarding::PerSlot(_)) if is_queued && may_split => return Plan::Enqueue,
         (None, _) if is_queued => return Plan::Enqueue,
+        // The keys are watched on this node, which no longer sees their changes.
         (None, _) if watched.is_some_and(|watched| !watched.keys.is_empty()) => return Plan::Abort,
         (None, Forwarding::PerStream)
             if legacy.is_none()

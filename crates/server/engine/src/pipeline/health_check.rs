@@ -26,6 +26,7 @@ impl Worker<'_> {
         out: &mut Vec<u8>,
     ) -> Outcome {
         let node = self.node;
+        // Queuing a command and withholding its reply are steps of `execute`, which this path does not have.
         let is_plain = session.queue.is_none() && session.reply_mode == ReplyMode::On;
         let Some(command) = admissible(prepared, request).ok().filter(|_| is_plain) else {
             return Outcome::Parked;
@@ -41,6 +42,7 @@ impl Worker<'_> {
             };
         }
         // A sentinel ignores these errors, and repeats its request.
+        // Its PING waits behind the request on the same connection, and without a reply it would start a failover.
         if matches!(command.full_name.as_str(), "info" | "publish")
             && session.info.is_sentinel()
             && !node.role().is_local_replica()

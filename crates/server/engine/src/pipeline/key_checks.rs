@@ -69,6 +69,7 @@ impl Call<'_, '_> {
         request: Request<'_>,
     ) -> Result<(), Obstacle> {
         let data = self.worker.node.data();
+        // The other paths have just passed the admission check for paused slots, or wait for the slot themselves.
         if matches!(path, ExecutionPath::SpeculativeCall | ExecutionPath::Waiter)
             && data.slots().hold_any(command.keys(request).map(|(_, key)| key))
         {
@@ -173,6 +174,7 @@ impl Call<'_, '_> {
         {
             return Some(ReservedBy::Script);
         }
+        // A command such as FLUSHALL names no keys, but would change those that are being migrated or read.
         let changes_all = command.flags.has(Flag::Write) && command.scope_of(request) == Scope::All;
         let is_reserved =
             || changes_all && reservations.any_keys() || reservations.holds_any_key(keys());

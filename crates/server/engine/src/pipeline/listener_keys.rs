@@ -93,6 +93,7 @@ impl<'n> Worker<'n> {
                 result
             },
         );
+        // Clients must not see the data yet. `serve_all_waiters` serves them once the node has caught up.
         if node.is_catching_up() {
             self.effects.nothing_ready();
         }
@@ -154,6 +155,7 @@ impl<'n> Worker<'n> {
                 .map(|one| (one, request.request()));
             self.node.lock_links(&mut locks, Some(*db), linked).ok()?;
         }
+        // Only under the locks is this check exact.
         (!shards.iter().any(|shard| data.reservations().holds(*shard))).then_some(locks)
     }
 }

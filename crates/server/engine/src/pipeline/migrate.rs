@@ -34,6 +34,8 @@ impl Context<'_> {
     ) {
         *self.outcome = Outcome::Blocked;
         let waiting = self.session.wait(self.command.index, request, Wait::for_itself());
+        // Reserved under the command's locks. A write before the second run would be deleted without reaching the
+        // target.
         if !target.copy {
             self.node
                 .data()
@@ -79,6 +81,7 @@ impl<'n> Worker<'n> {
         if !self.deferred.is_empty() {
             self.serve_deferred();
         }
+        // If the claim fails, the connection has closed. The keys had to be deleted all the same.
         if migration.waiting.claim() {
             self.node.connections().loops().answer(
                 Arc::clone(&migration.waiting),
@@ -107,6 +110,8 @@ impl<'n> Worker<'n> {
         self.clock_us = migration.began_us;
         let mut call = self.call(session, &mut locks, None, reply);
         call.run(command, request, None);
+        // The keys are released under their locks and after their deletion, so no delayed command finds them on this
+        // node.
         call.worker.release(migration);
         if call.worker.node.data().reservations().take_held_back() {
             call.worker.effects.everything_ready();
@@ -131,6 +136,7 @@ impl<'n> Worker<'n> {
                 return locks;
             }
             self.leave();
+            // The thread waits outside its batch, because ending a pause may need exclusive access.
             if paused {
                 std::thread::park_timeout(PAUSED_SLEEP);
             } else {

@@ -34,6 +34,8 @@ impl Call<'_, '_> {
         }
         let db = self.session.db;
         let names: Vec<Box<[u8]>> = all_named(&case).map(|(name, _)| name.into()).collect();
+        // The script thread holds no locks yet. A key that is being migrated may be deleted at any time, so it waits
+        // for that.
         if self.program.is_some() {
             let shards = names.iter().map(|name| KeyLocation::of(name).shard()).collect();
             self.take(shards, || {

@@ -44,9 +44,12 @@ impl Worker<'_> {
         // A script that calls EXEC has not started a transaction, so there is none to discard.
         let is_exec = session.script_us.is_none()
             && command.is_some_and(|command| command.flags.has(Flag::RunsQueued));
+        // The request is over, unless only one command of a running transaction or script has been refused.
         if !session.executing {
             session.rerun_bytes = 0;
         }
+        // A rejected command is not counted, so it would not use up `ASKING`. In a transaction or script, that lasts to
+        // the end.
         if session.queue.is_none() && session.script_us.is_none() {
             session.asks_until = 0;
         }

@@ -43,6 +43,7 @@ impl Worker<'_> {
             Writer::new(out, session.protocol).error(CommandError::of_panic(&*panic).wire());
             Outcome::Done
         });
+        // The next steps wait for shards, so they follow `dispatch`, which has released all locks, even after a panic.
         if !self.large_values.reserved_keys.is_empty() {
             self.end_long_read();
         }
@@ -93,6 +94,7 @@ impl Worker<'_> {
             }
             Err(error) => return self.refuse(session, prepared.command, &error, out),
         };
+        // The key's slot, and with it the shard to lock, may have changed. The retry prepares the request again.
         if prepared.is_outdated() {
             return Outcome::Parked;
         }
@@ -101,6 +103,8 @@ impl Worker<'_> {
         let case = Admission { node: self.node, session, command, request };
         let only = command.is_one_key.then_some(prepared.location.slot);
         let verdict = gates::check(case, self.own_gates, only);
+        // A delayed request counts as blocked until it passes or is refused. The shared flag is written only for a
+        // change.
         if matches!(verdict, Verdict::Wait) != session.postponed {
             session.postponed = !session.postponed;
             session.info.set_blocked(session.postponed);
@@ -217,6 +221,8 @@ impl Worker<'_> {
         }
         show_command(call.session, command.index);
         let outcome = call.run_and_finish(command, request, prepared.first(request));
+        // The admission check has made the reply wait for the end of the log. A completed read depends only on the
+        // writes to its own shards, which cannot change while they are still locked.
         if self.node.commits_replies()
             && command.flags.has(Flag::ReadOnly)
             && matches!(outcome, Outcome::Done)
@@ -262,6 +268,7 @@ impl Worker<'_> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        // Only a script causes `BUSY`. Behind a slow command, the request is simply retried.
         if self.node.data().keyspace().global_lock.is_reserved() {
             self.hold_back(ReservedBy::Script, session, command, request, out)
         } else {
@@ -299,6 +306,7 @@ fn withhold(
             out.truncate(start);
             session.reply_mode = ReplyMode::On;
         }
+        // A parked request runs again, and its reply must be skipped then.
         ReplyMode::SkipThis => session.reply_mode = ReplyMode::SkipNext,
     }
 }

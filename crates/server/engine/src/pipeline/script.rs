@@ -103,6 +103,7 @@ impl Worker<'_> {
         }
         let speculation = call.speculate();
         let ran = speculation.call.script(command, request, first, &found);
+        // A script that ends with `Shortage` has made no change of its own, so there is nothing to roll back.
         if matches!(ran, Err(Halt::Restart(_) | Halt::NotLocal(_) | Halt::Refused(_))) {
             speculation.roll_back();
         } else {
@@ -234,6 +235,7 @@ impl Call<'_, '_> {
             self.worker.effects.feed_monitors(node, self.session, &command.command.spec, request);
         }
         let flags = self.worker.interpreter.flags(program);
+        // A replica must run whatever its primary has run.
         if !self.session.info.primary {
             self.worker.admit_script(self.session, command, request, flags)?;
         }
@@ -255,6 +257,7 @@ impl Call<'_, '_> {
         let budget = Budget::for_script(node, command);
         let ran =
             self.interpret(&mut interpreter, script, (only_reads, reach), (keys, args), &budget);
+        // In the other cases, the caller discards the reply anyway.
         if let (Ok(_) | Err(Halt::Shortage(_)), Err(limit)) = (&ran, budget.status()) {
             // Like any other error of a script, this one does not undo its writes.
             self.discard_reply(start, limit, false);
@@ -318,6 +321,8 @@ impl Call<'_, '_> {
         }
         host.check_completed()?;
         host.call.retain_script_reply();
+        // A rerun is not preceded by a rollback, so the script must have left no trace. A killed script must stay
+        // stopped.
         let is_repeatable = !host.has_effects && !has_changed_library && host.end.is_none();
         if host.end == Some(AbortReason::Killed) {
             self.report_kill(start);
@@ -399,12 +404,14 @@ impl Call<'_, '_> {
                 None
             }
             Ok(_) => {
+                // The link must not take an error that the script has returned for a redirection, and run it again.
                 if is_request && self.session.info.has(ClientFlag::Forwarder) {
                     mark_script_error(self.reply, start);
                 }
                 None
             }
             Err(Halt::Refused(error) | Halt::NotLocal(error)) => Some(error),
+            // Only a speculative run restarts, and `run_script` has handled that.
             Err(Halt::Restart(_)) => Some(CommandError::Internal),
         };
         if let Some(error) = refusal {

@@ -85,6 +85,7 @@ impl<'n> Worker<'n> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        // A role change that stops the script waits for its end instead of failing with `BUSY`.
         let is_killed = reserved_by == ReservedBy::Script
             && self.changes_role(session, command)
             && self.make_way(session, command, request);
@@ -115,6 +116,7 @@ impl<'n> Worker<'n> {
                 && request.len() == 1
                 && role.lossless().status().in_sync > 1
         } else {
+            // A sentinel that sends anything but `REPLICAOF NO ONE` demotes this node, so another one is the primary.
             let is_promotion = |(command, request): (&CommandEntry, Request<'_>)| {
                 command.flags.has(Flag::ChangesRole)
                     && request.len() == 3
@@ -166,6 +168,7 @@ impl<'n> Worker<'n> {
             return self.refuse(session, Some(command), &busy, out);
         }
         let waiting = session.wait(command.index, request, Wait::for_itself());
+        // `lend` leaves a placeholder, and only that is blocked. The real session returns with the reply.
         let own = Box::new(session.lend());
         session.blocked = Some(Blocked::Keys(Arc::clone(&waiting)));
         match self
@@ -203,6 +206,7 @@ impl<'n> Worker<'n> {
             self.serve_deferred();
         }
         self.leave();
+        // The reply may wait for the AOF and the replicas, and no event loop flushes the log for this thread.
         self.node.flush_log();
         self.reply_to_script_job(&waiting, session, outcome, reply);
         if self.resume_delayed_clients() {
@@ -227,6 +231,7 @@ impl<'n> Worker<'n> {
                 tag,
             );
         } else {
+            // The connection has closed, and its event loop could clean up only the placeholder.
             self.node.end_session(&mut session);
         }
     }
@@ -303,6 +308,8 @@ impl<'n> Worker<'n> {
                     return Outcome::Parked;
                 }
                 Verdict::Wait => {
+                    // Ending the pause may need exclusive access, which the reservation and the batch would both
+                    // prevent.
                     drop(reservation);
                     self.leave();
                     thread::park_timeout(POLL_INTERVAL);
@@ -334,6 +341,7 @@ impl<'n> Worker<'n> {
         let mut call = self.call(session, &mut locks, None, out);
         call.program = Some(reservation);
         let result = action(&mut call);
+        // `end_script` locks each shard that has an undo log.
         drop(locks);
         self.end_script();
         result
@@ -341,6 +349,7 @@ impl<'n> Worker<'n> {
 
     /// Releases the reservations of the script that ran on this thread, if any. Its effects must be in the log.
     pub(super) fn end_script(&mut self) {
+        // Before the release, so that no write of another client enters an undo log.
         self.commit_reserved();
         self.not_local = None;
         if std::mem::take(&mut self.holds_reservations) {
@@ -465,6 +474,8 @@ impl Call<'_, '_> {
     pub(super) fn take(&mut self, mut shards: SmallVec<[u16; 8]>, moves: impl Fn() -> bool) {
         let node = self.worker.node;
         loop {
+            // MIGRATE and long reads reserve their keys under the same locks, so `moves` is exact only while those are
+            // held.
             match LockSet::keys(node.data().keyspace(), &mut shards) {
                 Some(locks) if !moves() => {
                     shards.iter().for_each(|&shard| node.data().reservations().take(shard));
@@ -487,6 +498,8 @@ impl Call<'_, '_> {
         let node = self.worker.node;
         if !node.data().reservations().holds_all() {
             self.worker.reader_slot.leave();
+            // Exclusive access replaces the locks of all shards: no command is between its reservation check and its
+            // end.
             let exclusive = program.exclusive();
             (0..SHARD_COUNT).for_each(|shard| node.data().reservations().take(shard));
             drop(exclusive);

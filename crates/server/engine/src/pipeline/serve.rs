@@ -54,6 +54,7 @@ impl<'n> Worker<'n> {
                     ServeResult::Done => {}
                     ServeResult::KeyMissing
                         if self.node.connections().waiters().has_deletion_waiters(&key) => {}
+                    // Without the key, only waiters that also run on a deletion can be served.
                     ServeResult::KeyMissing => break,
                     ServeResult::Deferred => {
                         is_deferred = true;
@@ -72,6 +73,7 @@ impl<'n> Worker<'n> {
         if self.node.connections().waiters().has_pollers(key) {
             let location = KeyLocation::of(&key.1);
             let shard = locks.shard(location.shard());
+            // If the shard is not locked, the key may exist. A needless turn only costs the poller an attempt.
             if shard.is_none_or(|shard| shard.find(key.0, location.hash, &key.1).is_some()) {
                 self.node.wake_poller(key);
             }
@@ -110,6 +112,7 @@ impl<'n> Worker<'n> {
                 }
             };
             if self.serve_one(&key, &waiting, &mut locks, None) == ServeResult::Deferred {
+                // At the front, so that no later waiter of the key overtakes it.
                 self.deferred.push_front((key, waiting));
             }
             self.serve(&mut locks, None);
@@ -170,6 +173,7 @@ impl<'n> Worker<'n> {
         locks: &mut LockSet<'n>,
         exclusive: Option<&Exclusive<'_>>,
     ) -> ServeResult {
+        // A waiter passes no admission checks, and a failed node must not write.
         if self.node.active_gates() & gates::FAILED != 0 {
             return ServeResult::KeyMissing;
         }
@@ -216,9 +220,11 @@ impl<'n> Worker<'n> {
             reply = CommandError::of_panic(&*panic).reply();
             Outcome::Done
         });
+        // The reply carries the end of the waiter's write, so that its event loop holds it like any other write's.
         let tag =
             self.effects.log_and_publish(self.node, true, Written::Anywhere).unwrap_or(Offset(0));
         if matches!(outcome, Outcome::Blocked) {
+            // The time is stored before the claim is released, because the next holder may store a newer one.
             waiting.run_again_in(session.again_in);
             if !waiting.unclaim() {
                 self.node.connections().waiters().remove(waiting);

@@ -49,6 +49,7 @@ impl Worker<'_> {
     /// Deletes the staged keys of slots whose import did not complete.
     pub fn drop_staged(&mut self, slots: &SlotSet) -> usize {
         let has_keys = slots.iter().any(|slot| self.node.keys_of_slot(Slot(slot)).staged > 0);
+        // The revocation precedes the deletions in the log. A lossless shard takes its slots from the ledger instead.
         if has_keys && !self.node.role().is_voter() {
             self.revoke_grant(slots);
         }
@@ -109,6 +110,7 @@ impl Worker<'_> {
     /// Processes one batch of a slot's keys. Returns `None` if the shard is reserved or writes must wait.
     fn process_batch(&mut self, operation: Operation, slot: Slot) -> Option<usize> {
         let node = self.node;
+        // After a demotion, the new primary decides about these keys.
         if !node.originates() {
             return Some(0);
         }
@@ -125,6 +127,8 @@ impl Worker<'_> {
             return Some(0);
         }
         let mut shard = node.data().keyspace().lock(slot.shard());
+        // The reservation is exact only under the lock. A running snapshot copies each key before it is removed, so a
+        // full queue must drain first.
         if node.data().reservations().holds(slot.shard())
             || node.active_gates() & (PAUSED | PAUSED_WRITES) != 0
             || node.persistence().snapshot_queues().are_full()
@@ -144,6 +148,7 @@ impl Worker<'_> {
             action(self, &mut shard, db, key);
         }
         self.effects.perform(node);
+        // The changes are logged under the lock, but serving the waiters locks shards itself.
         drop(shard);
         self.serve_removal_waiters();
         Some(keys.len())

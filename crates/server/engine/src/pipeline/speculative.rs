@@ -49,6 +49,7 @@ impl Call<'_, '_> {
     ) -> Result<(), AbortReason> {
         let db = self.session.db;
         if self.locks.shard(location.shard()).is_none() {
+            // A failure shows in the lookup below. Waiting could deadlock, because the shard may be out of order.
             self.locks.extend(&[location.shard()]);
         }
         let shard = self.locks.shard(location.shard()).ok_or(AbortReason::Blocked)?;

@@ -25,6 +25,8 @@ impl Worker<'_> {
         let node = self.node;
         let now = base::clock::monotonic();
         let is_watching = command.flags.has(Flag::RunsQueued) && session.watched.is_some();
+        // Either a sentinel has disconnected the client, or forwarding is in its final grace period, which starts when
+        // a sentinel confirms the new primary. Any earlier, the client would be sent back to this node.
         let is_announced = session.info.is_leaving()
             || node.role().pause().is_forwarding(now)
                 && !node.role().pause().is_forwarding(now + forwarding_grace(node));

@@ -219,6 +219,7 @@ impl<'n> Worker<'n> {
     /// Discards the unlogged effects after a panic.
     pub(super) fn forget_effects(&mut self) {
         if self.effects.has_unlogged_changes() {
+            // The changes stay in the dataset but never reach the log, so the replicas and the AOF would diverge.
             self.node.fail("a script panicked after writing");
         }
         self.node.data().failure().panics.add(1);
