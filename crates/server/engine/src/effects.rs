@@ -423,11 +423,13 @@ impl Effects {
         if !node.originates() {
             return;
         }
+        // A command that has changed nothing, or has suppressed its entry, logs nothing itself.
         let encoded = match self.logging {
             Logging::Verbatim if self.dirty > 0 => request.canonical().map(|bytes| (db, bytes)),
             Logging::Replacement => self.replaced.single(),
             _ => return,
         };
+        // The batch may already have deletions of expired keys, which must precede the command in the log.
         match encoded.filter(|_| self.batched == 0) {
             Some((db, bytes)) => {
                 self.appended = Some(node.role().log().append_command(db.number(), bytes));
@@ -557,6 +559,7 @@ impl Effects {
         let mut end = self.appended.take();
         if self.batched > 0 {
             let _guard = PanicGuard::new(node, "appending to the replication log", true);
+            // The records of a change listener must reach a replica together with the writes that they describe.
             let framed = (one || !self.operations.is_empty()) && self.batched > 1;
             if node.originates() {
                 self.batch.finish(if framed { Framing::Transaction } else { Framing::Plain });
@@ -568,13 +571,16 @@ impl Effects {
             self.batch.begin();
             self.batched = 0;
         }
+        // After the append, so that the journal never has an operation that is not in the log.
         if !self.operations.is_empty() {
             node.commit_operations(&mut self.operations);
         }
+        // While the shards are still locked, so that any read that sees the write also waits for its commit.
         if let Some(end) = end.filter(|_| node.commits_replies()) {
             node.record_write(end, written);
         }
         (self.in_transaction, self.is_speculative) = (false, false);
+        // Last, because a voter holds a message until the end of the log, as of its arrival, is committed.
         if !self.events.is_empty() || !self.messages.is_empty() {
             self.publish(node);
         }

@@ -17,10 +17,14 @@ impl Node {
         let lock = &self.data().keyspace().global_lock;
         let slow_commands = self.connections().loops().slow_commands();
         let wait = &slow_commands.exclusive_wait;
+        // Attempts are spaced and limited only while a slow command is running. Any other command leaves its batch
+        // soon.
         let is_contended = slow_commands.any_detached() && lock.has_readers();
         let deadline = wait.begin_attempt(clock::monotonic(), is_contended)?;
         let is_late = || slow_commands.any_detached() && clock::monotonic() > deadline;
         let exclusive = lock.try_exclusive_unless(is_late);
+        // A long script makes the attempt fail without keeping clients out, so that time must not lengthen later
+        // attempts.
         if exclusive.is_some() || lock.is_reserved() {
             wait.end();
         }

@@ -176,6 +176,7 @@ const ORDER: [(u32, CheckFn); 16] = [
 /// `READONLY` errors or stale data. After the `READONLY` command, only writes are redirected.
 fn redirect_to_primary(case: &Admission<'_>) -> Result<(), CommandError> {
     let Admission { node, session, command, .. } = *case;
+    // The commands of a running transaction were checked together with its `EXEC`.
     if session.executing || !session.info.has(ClientFlag::AcceptsRedirect) {
         return Ok(());
     }
@@ -238,15 +239,19 @@ pub fn concerned(spec: &CommandSpec) -> GateSet {
         // A replica must decide whether to forward these, although none of its other checks may apply.
         gates |= MUTE;
     }
+    // Such a write names no keys, but must wait while any slot is changing owner (`is_held`).
     if write && flags.has(Flag::WholeKeyspace) {
         gates |= SLOTS;
     }
     let needs_data =
         flags.has(Flag::MayReplicate) || KEY_ACCESS_FLAGS.iter().any(|flag| flags.has(*flag));
+    // A request without keys has no slot by which it could be routed. That includes a write whose key count is
+    // malformed.
     let may_lack_keys = spec.keys.is_empty() || write && flags.has(Flag::MovableKeys);
     if endpoint::route_of(spec) != EndpointRoute::Local || needs_data && may_lack_keys {
         gates |= ENDPOINT;
     }
+    // PING fails with these errors, so that sentinels and clients notice a primary that cannot accept writes.
     if flags.has(Flag::ReportsHealth) {
         gates |= DISK | FILE | RESIGNED;
     }
@@ -299,6 +304,8 @@ pub enum Verdict {
 #[inline(always)]
 pub fn check(case: Admission<'_>, own: u32, only: Option<Slot>) -> Verdict {
     let active = (case.node.active_gates() | own) & case.command.gates.0;
+    // The shortcuts are for no active check, a cluster node and a lossless primary. Each is equivalent to
+    // `check_each` for a session without a transaction, subscriptions or MONITOR.
     if active == 0 && case.session.is_in_default_state() {
         let login = &case.session.info.login;
         if login.is_free() {
@@ -345,6 +352,7 @@ fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
     if !login.is_authenticated() && !command.flags.has(Flag::NoAuth) {
         return Verdict::Refuse(CommandError::NoAuth);
     }
+    // Before the permissions, which may belong to a configured user that a replicated one overrides.
     if active & USERS != 0
         && let Err(error) = users::check(&case)
     {
@@ -360,6 +368,8 @@ fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
     if session.monitors && (accesses_keys(command) || command.flags.has(Flag::MayReplicate)) {
         return Verdict::Refuse(CommandError::text("ERR Replica can't interact with the keyspace"));
     }
+    // The next checks return `Wait` for a request that is forwarded (`forward_or_park`). They follow the ACL check,
+    // which forwarding relies on, and precede `ORDER`, which would reject the request on this node.
     if let Some(verdict) = endpoint::check(&case) {
         return verdict;
     }
@@ -373,6 +383,7 @@ fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
     } else if node.is_for_primary(&case) {
         return Verdict::Wait;
     }
+    // Before `ORDER`, which rejects the command for the lack of a primary.
     if active & NO_PRIMARY != 0 && lossless::awaits_election(&case, active) {
         return Verdict::Wait;
     }
@@ -383,6 +394,7 @@ fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
     if subscribes && !command.flags.has(Flag::ForSubscribers) {
         return Verdict::Refuse(CommandError::Subscribed(command.full_name.clone()));
     }
+    // A running transaction or script cannot be parked, and a command that is only queued waits with its `EXEC`.
     let may_wait = !session.executing && !queued;
     if active & SLOTS != 0 && may_wait && is_held(&case) {
         return Verdict::Wait;
@@ -395,6 +407,7 @@ fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
     if may_wait && is_delayed(&case, active) {
         return Verdict::Wait;
     }
+    // Last, so that only a command that runs holds the replies. `QUEUED` reveals no data.
     if active & COMMIT != 0 && !queued {
         lossless::hold_replies(&case);
     }
@@ -403,6 +416,8 @@ fn check_each(case: Admission<'_>, mut active: u32) -> Verdict {
 
 /// Returns whether a command that passes all other checks must wait for a temporary condition to end.
 fn is_delayed(case: &Admission<'_>, active: u32) -> bool {
+    // The bit of a fence, a pause or a resubscription may outlast its cause, and does not delay every command that it
+    // applies to, so each has a second test.
     active & FENCED != 0 && is_fenced(case)
         || active & (FULL | SWITCHING) != 0
         || active & (PAUSED | PAUSED_WRITES) != 0 && is_held_back(case)
@@ -474,6 +489,7 @@ fn is_fenced(case: &Admission<'_>) -> bool {
     };
     let needs = |command: &CommandEntry, request: Request<'_>| {
         let is_hello = !accesses_keys(command) && request.argument(1) == HELLO_CHANNEL.as_bytes();
+        // Without a lease, only writes wait. After a process pause, reads wait too, because they may be stale.
         may_write(case.node, command, request) && !is_hello
             || extent == Extent::All && accesses_keys(command)
     };
@@ -498,6 +514,7 @@ fn is_held(case: &Admission<'_>) -> bool {
 fn is_held_back(case: &Admission<'_>) -> bool {
     let Admission { node, session, command, request } = *case;
     let Some(extent) = node.role().pause().current(base::clock::monotonic()) else { return false };
+    // Replication continues during a pause, because a switchover or a shutdown waits for it.
     if matches!(session.info.class(), Class::Replica | Class::Primary) {
         return false;
     }

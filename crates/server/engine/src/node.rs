@@ -111,6 +111,9 @@ pub struct Node {
     /// This is a staging node, which builds a dataset and serves no clients.
     is_staging: bool,
     /// The active admission checks in the low 32 bits, and an update counter in the high 32 bits.
+    ///
+    /// `derive_gates` updates it with `AcqRel`, so a thread that loads a check also sees the input that has activated
+    /// it.
     active: AtomicU64,
     clock_s: AtomicU32,
     notifies: AtomicBool,
@@ -369,9 +372,12 @@ impl Node {
     pub(crate) fn derive_gates(&self) {
         let mut before = self.active.load(Ordering::Acquire);
         loop {
+            // The counter changes even if the checks do not. A concurrent call that has read older inputs then fails
+            // its exchange and computes again, instead of overwriting this result.
             let count = (before >> 32).wrapping_add(1) << 32;
             let after = count | u64::from(self.compute_gates());
             match self.active.compare_exchange(before, after, Ordering::AcqRel, Ordering::Acquire) {
+                // The shift drops the counter, so this compares only the checks.
                 Ok(_) if before << 32 == after << 32 => return,
                 Ok(_) => return self.connections().loops().wake(),
                 Err(newer) => before = newer,
@@ -450,6 +456,7 @@ impl Node {
 
     /// Makes the writes of clients wait for the change listener, or resumes them.
     pub fn set_throttled(&self, is_throttled: bool) {
+        // The wake-up follows the store, and its mailbox lock orders the two for the event loops.
         if self.is_throttled.swap(is_throttled, Ordering::Relaxed) && !is_throttled {
             self.connections().loops().wake();
         }

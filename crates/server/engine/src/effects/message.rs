@@ -118,6 +118,8 @@ impl Effects {
 
     /// Like [`Effects::publish_message`], for a message that no other primary needs.
     pub(crate) fn publish_locally(&mut self, node: &Node, message: Message<'_>) -> usize {
+        // The message waits for the other effects if it may be rolled back, if it would overtake an earlier event or
+        // message, or if a voter must hold it until its command is committed.
         if !self.is_speculative
             && self.events.is_empty()
             && self.messages.is_empty()

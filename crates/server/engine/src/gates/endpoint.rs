@@ -49,6 +49,7 @@ pub(crate) fn check(case: &Admission<'_>) -> Option<Verdict> {
         EndpointRoute::AnyPrimary if is_link && !is_nested && is_misplaced_script() => {
             Some(Verdict::Refuse(CommandError::Redirect(Redirect::TryAgain)))
         }
+        // The endpoint has already routed the request to this node. It has not seen the commands inside a script.
         _ if is_link && !is_nested => None,
         EndpointRoute::Refused if command.command.spec.group == Group::Cluster => {
             refuse("ERR This instance has cluster support disabled".to_owned())
@@ -63,7 +64,9 @@ pub(crate) fn check(case: &Admission<'_>) -> Option<Verdict> {
             refuse(single_node())
         }
         EndpointRoute::ByFlags | EndpointRoute::Local => None,
+        // Outside a cluster, there are no other shards. A RESP2 subscriber may run none of these commands anyway.
         _ if !info.has(ClientFlag::AllShards) || session.is_subscriber_only() => None,
+        // Any primary will do, so only a replica forwards the command, and only as a request of its own.
         EndpointRoute::AnyPrimary if is_nested || !node.role().is_replica() => None,
         _ if is_nested => Some(Verdict::Refuse(CommandError::spans_shards(name))),
         _ => Some(Verdict::Wait),

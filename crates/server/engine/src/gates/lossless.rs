@@ -14,6 +14,8 @@ pub(crate) fn needs_primary(node: &Node, session: &Session, command: &CommandEnt
     let reads_replicas = session.info.has(ClientFlag::ReadsReplicas)
         || session.fan_out.as_ref().is_some_and(|coverage| coverage.reads_replicas)
         || node.settings().lossless_replica_reads.get();
+    // A client that accepts stale data needs the primary only for writes. On a primary, every access counts, because
+    // its data may include writes that are not committed.
     let is_needed = if reads_replicas && node.role().is_replica() {
         |command: &CommandEntry| command.flags.has(Flag::Write)
     } else {
@@ -25,6 +27,7 @@ pub(crate) fn needs_primary(node: &Node, session: &Session, command: &CommandEnt
 /// Returns whether the command waits for an election instead of being rejected. A redirection to another node does not.
 pub(super) fn awaits_election(case: &Admission<'_>, active: u32) -> bool {
     let Admission { node, session, command, .. } = *case;
+    // A running script cannot be parked, and no election changes a redirection or a `LOADING` error.
     node.awaits_election(base::clock::monotonic())
         && session.script_us.is_none()
         && needs_primary(node, session, command)
@@ -34,6 +37,7 @@ pub(super) fn awaits_election(case: &Admission<'_>, active: u32) -> bool {
 /// Returns whether the command reads only keys whose writes this primary has committed. The barrier checks that again.
 fn reads_committed_keys(case: &Admission<'_>) -> bool {
     let Admission { node, session, command, request } = *case;
+    // Only a single command with named keys reveals all that it reads. A failed node's data may differ from its log.
     let is_read = command.flags.has(Flag::ReadOnly) && !command.flags.has(Flag::RunsScript);
     is_read
         && command.scope == Scope::Keys
@@ -49,6 +53,7 @@ pub(super) fn require_primary(case: &Admission<'_>) -> Result<(), CommandError> 
     let cannot_replicate = command.flags.has(Flag::MayReplicate)
         && !session.executing
         && node.role().lossless().status().is_read_only;
+    // While the node is loading, the `LOADING` check that follows gives the more accurate error.
     if !(cannot_replicate || needs_primary(node, session, command))
         || node.data().is_loading()
         || reads_committed_keys(case)

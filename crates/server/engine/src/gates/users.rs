@@ -21,6 +21,8 @@ impl Node {
     pub fn finish_loading_users(&self, is_replica: bool) {
         let has_history = self.role().replication().state().link.ever_synced;
         let has_records = !self.connections().accounts().replicated.records().is_empty();
+        // The users are part of the dataset, so a node that has loaded one has them, even if there are none. An empty
+        // node must get them from its primary or the other shards. Without either, there is no source to wait for.
         let stage = if has_history || has_records || !is_replica && self.data().key_count() > 0 {
             Stage::Ready
         } else if is_replica || has_other_shards(self) {
@@ -47,6 +49,7 @@ pub(super) fn check(case: &Admission<'_>) -> Result<(), CommandError> {
     let accesses_data = case.command.gates.0 & FENCED != 0;
     match readiness.stage() {
         Stage::Loading => Err(CommandError::Loading),
+        // A new cluster node must accept the commands that set it up, and has all users while it is the only shard.
         Stage::Joining if !accesses_data || !has_other_shards(case.node) => Ok(()),
         _ => Err(CommandError::text(
             "LOADING This node has not received the replicated ACL users yet. To administer it, send \

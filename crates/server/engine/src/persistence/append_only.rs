@@ -159,8 +159,12 @@ pub struct AppendOnly {
     status: Mutex<AofStatus>,
     writer: OnceLock<FileWriter>,
     /// The offset for which a durability notification is requested, or [`NO_OFFSET`].
+    ///
+    /// The requester stores the offset and then reads the status. The writer updates the status and then loads the
+    /// offset. One of them therefore sees the other's change, and no wake-up is lost.
     notify_at: AtomicU64,
     /// Writes wait for a rewrite, which needs the remaining disk space.
+    /// It publishes no other data, and a late load only admits or delays one more write, so `Relaxed` suffices.
     awaits_rewrite: AtomicBool,
     waker: Waker,
 }
@@ -222,6 +226,7 @@ impl AppendOnly {
     /// recreated at `restart_at`.
     pub fn abandon(&self, number: u64, was_listed: bool, restart_at: Option<Millis>) {
         let mut status = self.status.lock();
+        // Only a listed file has backed acknowledged writes.
         status.is_lost |= was_listed;
         if status.end_rewrite(number) {
             status.close_until(restart_at);
@@ -256,6 +261,7 @@ impl AppendOnly {
         let mut status = self.status.lock();
         status.last_rewrite_ok = false;
         status.failures += 1;
+        // A failed rewrite of an open file loses nothing, because the old files continue.
         if status.end_rewrite(number) && opens {
             status.close_until(restart_at);
         }
@@ -288,6 +294,7 @@ impl AppendOnly {
         }
         status.is_listed = file.is_some_and(|file| file.is_listed);
         let durable = (status.is_listed && is_current()).then_some(status.synced);
+        // The loss ends only with a file that a restart would load, and that has the current history.
         status.is_lost &= durable.is_none();
         let has_advanced = std::mem::replace(&mut status.durable, durable) < durable;
         let is_lost = status.is_lost;
@@ -354,6 +361,7 @@ impl AppendOnly {
     /// Records that the replication history was replaced. The file contains none of the new history, so `barrier` holds
     /// replies until it does. Requires the exclusive keyspace lock.
     pub fn history_replaced(&self, barrier: &Barrier) {
+        // First, so that the progress of a new file never releases a reply that waits for an offset of the old history.
         barrier.start_generation();
         let mut status = self.status.lock();
         status.durable = None;
@@ -384,6 +392,7 @@ impl AppendOnly {
     /// Reports that the log is durable up to `offset`, and delivers a requested wake-up if it is due.
     fn report_durable(&self, offset: Offset) {
         let asked = self.notify_at.load(Ordering::SeqCst);
+        // The swap may also take a request that was stored since the load. Its requester is woken, and checks again.
         if asked <= offset.0 && self.notify_at.swap(NO_OFFSET, Ordering::SeqCst) != NO_OFFSET {
             self.waker.wake();
         }

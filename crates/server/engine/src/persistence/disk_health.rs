@@ -112,6 +112,7 @@ impl DiskHealth {
     /// Records the outcome of a comparison with the replicas.
     pub fn set_successor(&self, status: DiskStatus, successor: Option<Successor>) {
         let cannot_save = matches!(status, DiskStatus::Stalled | DiskStatus::Failing);
+        // The successor disappears once it has taken over, but the disk stays abandoned until it recovers.
         let is_abandoned = cannot_save && (successor.is_some() || self.is_abandoned());
         self.is_abandoned.store(is_abandoned, SeqCst);
         self.state.lock().successor = successor;
@@ -135,6 +136,8 @@ impl DiskHealth {
     /// Returns the duration of recent syncs. A single outlier does not raise it.
     fn sync_latency(&self, now: Millis) -> Option<Millis> {
         let state = self.state.lock();
+        // The operation in progress does not count as idle time, or a stall would discard the samples that it is
+        // compared with.
         let idle_for = now.since(state.synced_at?).since(self.busy_for(now));
         (idle_for <= SAMPLE_AGE_MAX).then(|| state.syncs[0].min(state.syncs[1]))
     }

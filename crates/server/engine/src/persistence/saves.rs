@@ -66,6 +66,8 @@ pub enum SaveOutcome {
 #[derive(Debug)]
 pub struct Saves {
     state: Mutex<SaveState>,
+    /// The failed saves since the last successful one. It is an input of the admission checks, and so is set before
+    /// they are derived, and before the save ends in `state` (`Node::finish_save`).
     consecutive_failures: AtomicU64,
 }
 

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The memory queued by all snapshot scans of a node.
+///
+/// The counters publish no data, and writers tolerate a value that is slightly old.
 #[derive(Debug, Default)]
 pub struct SnapshotQueues {
     /// The number of scans whose queue is full, which makes writers wait.
