@@ -118,6 +118,8 @@ impl Accounts {
             client.login.switch(user, true, credential);
         } else {
             // `masteruser` may be a replicated user. A sentinel ignores the error, and continues as `default`.
+            // An open user needs no password, so this grants no rights. It records the credential, which `trusts`
+            // accepts.
             if !self.readiness.is_ready()
                 && self.readiness.is_masterauth(&credential)
                 && let Some(current) = client.login.user().filter(|user| user.is_open())

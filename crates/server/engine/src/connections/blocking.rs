@@ -43,6 +43,8 @@ pub enum TimeoutReply {
 #[derive(Debug)]
 pub struct Waiter {
     /// Bits: [`CLAIMED`], [`ABANDONED`].
+    ///
+    /// Claims and releases use `AcqRel`, so each holder of the claim sees what the previous one has changed.
     state: AtomicU8,
     /// The blocked client.
     pub client: Arc<ClientInfo>,
@@ -127,6 +129,7 @@ impl Waiter {
                 .any(|word| word.eq_ignore_ascii_case(b"block"))
         };
         let may_block = || !flags.has(Flag::BlocksWithOption) || has_block_option();
+        // A wait without keys is one for another thread or node.
         self.keys.is_empty()
             && !(flags.has(Flag::Blocking) && may_block() || flags.has(Flag::WaitsOutsideScripts))
     }
@@ -222,6 +225,8 @@ fn again_at(span: Option<Millis>) -> u64 {
 /// All waiters of a node.
 #[derive(Debug)]
 pub struct Waiters {
+    /// The size of `state`, stored under its lock. A waiter is added under the shard locks of its keys, so a writer
+    /// that has locked one of them afterwards sees the new count.
     count: AtomicUsize,
     state: Mutex<State>,
 }
@@ -293,6 +298,7 @@ impl Waiters {
     /// either end of the queue.
     pub fn remove(&self, waiting: &Arc<Waiter>) {
         let state = &mut *self.state.lock();
+        // A waiter without keys was never registered, and the client may have blocked again with a newer waiter.
         let Entry::Occupied(own) = state.by_client.entry(waiting.client.id) else { return };
         if !Arc::ptr_eq(&own.get().1, waiting) {
             return;

@@ -163,6 +163,7 @@ impl Exchange<'_> {
         }
         // A command changes the catalog before it is logged.
         drop(self.node.data().keyspace().global_lock.exclusive());
+        // The commit must be that of the tenure in which the task has read the copies. A later one may lack them.
         self.tenure != 0 && self.node.commits_replies() && self.node.await_commit(self.tenure)
     }
 
@@ -217,6 +218,7 @@ impl Exchange<'_> {
         }
         let joined =
             copies.iter().filter_map(|(_, copy)| copy.as_ref()).fold(own.clone(), C::joined);
+        // The wait takes exclusive access, so it happens at most once, and only if another shard needs an update.
         let is_committed = LazyCell::new(|| self.await_commit());
         for (primary, copy) in copies {
             if let Some(mut command) = joined.update_command(copy.as_ref().unwrap_or(own)) {

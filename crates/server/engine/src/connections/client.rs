@@ -119,6 +119,9 @@ pub struct ClientInfo {
     /// The monotonic time at which [`LEAVING`] was set, or `u64::MAX`.
     leaving_since: AtomicU64,
     /// The tenure in which the unsent replies must be committed, or 0 (`role::barrier`).
+    ///
+    /// This field and the next two belong to the thread that runs the connection's command. The connection changes
+    /// threads only through locks, so `Relaxed` suffices, and an update need not be one atomic operation.
     commit_tenure: AtomicU64,
     /// The number of those replies that wait for the end of the log. Only the event loop lowers it.
     wide_holds: AtomicU64,
@@ -235,6 +238,7 @@ impl ClientInfo {
     #[inline]
     pub(crate) fn hold_replies(&self, tenure: u64) {
         self.wide_holds.store(self.wide_holds.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+        // A later tenure must not replace it, or its commit would release replies whose data a failover has undone.
         if self.commit_tenure.load(Ordering::Relaxed) == 0 {
             self.commit_tenure.store(tenure, Ordering::Relaxed);
         }
@@ -255,6 +259,7 @@ impl ClientInfo {
 
     /// Updates the totals after a change of `blocked`, `watching`, `replica` or the subscriptions.
     fn update_totals(&self) {
+        // The fields are read under the lock, so that of two concurrent updates, the later one has the newer state.
         if let Some(old) = &mut *self.contribution.lock() {
             let new = Contribution {
                 is_replica: self.class() == Class::Replica,
@@ -348,6 +353,7 @@ impl ClientInfo {
 
     /// Has the connection closed after it is next served. This cannot be undone.
     pub fn mark_leaving(&self) {
+        // The minimum retains the time of the first call.
         self.leaving_since.fetch_min(base::clock::monotonic().0, Ordering::Relaxed);
         self.ending.fetch_or(LEAVING, Ordering::Relaxed);
     }

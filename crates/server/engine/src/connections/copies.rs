@@ -54,6 +54,7 @@ impl Copies {
         let state = replication.state();
         let promotable = || state.replicas.iter().filter(|row| is_promotable(&row.host, row.port));
         let confirmed = promotable().filter(has_write).count();
+        // A failover may promote any promotable replica, so other copies count only once all of those have the write.
         if confirmed == 0 || confirmed < promotable().count() {
             return confirmed;
         }

@@ -125,6 +125,9 @@ impl Identity {
 
 /// The authentication state of a connection. Its event loop sets it on authentication, and user changes update it while
 /// no command runs ([`crate::connections::accounts`]).
+///
+/// `Relaxed` suffices for the atomics. A change of a user updates them with exclusive access, and the global keyspace
+/// lock orders that before the connection's next command.
 #[derive(Debug)]
 pub struct Login {
     access_level: AtomicU8,
@@ -269,6 +272,7 @@ impl Login {
         predicate: impl Fn(&User) -> Result<(), T>,
     ) -> Result<(), T> {
         let identity = self.identity.lock();
+        // The counter is read under the lock, so that it belongs to this copy.
         *known.0.borrow_mut() = (self.changes.load(Ordering::Relaxed), identity.clone());
         identity.check(predicate)
     }

@@ -63,6 +63,7 @@ impl Loops {
 
     /// Sends `message` to the event loop of `client`.
     pub fn send(&self, client: &ClientInfo, message: Message) {
+        // The route stays locked until the message is queued, so that `reroute` either sees it or has already finished.
         let route = client.route.lock();
         if let Some(mailbox) = self.mailboxes().get(*route) {
             mailbox.send(message);

@@ -140,14 +140,21 @@ impl Message {
 pub struct Mailbox {
     queue: Mutex<Queue>,
     /// Total messages sent.
+    ///
+    /// It is stored under the queue's lock after the message is queued, so it never counts one that is missing there.
     sent: AtomicU64,
     /// See [`Mailbox::in_transit_bytes`].
     in_transit_bytes: AtomicUsize,
     /// See [`Mailbox::served_at`]. It is 0 until the event loop runs.
     served_at: AtomicU64,
+    /// A message has been sent since the owner last took the queue.
+    ///
+    /// A sender sets this and then loads `is_awake`, and the owner clears `is_awake` and then loads this. `SeqCst`
+    /// ensures that one of them sees the other's store, so the owner never sleeps on a message.
     notified: AtomicBool,
     /// Whether the owner will check for mail before it sleeps, and so needs no wake-up.
     is_awake: AtomicBool,
+    /// The event loop has no connections. The fences in `set_vacant` and `Loops::wake` order the `Relaxed` accesses.
     is_vacant: AtomicBool,
     wake: Box<dyn Fn() + Send + Sync>,
 }
@@ -205,6 +212,7 @@ impl Mailbox {
             }
             self.sent.store(queue.taken + queue.messages.len() as u64, Ordering::Release);
         }
+        // Only the first message needs a wake-up, and none does while the owner is awake.
         if !self.notified.swap(true, Ordering::SeqCst) && !self.is_awake.load(Ordering::SeqCst) {
             (self.wake)();
         }
@@ -217,6 +225,7 @@ impl Mailbox {
         // Either a sender sees this store, or the load sees its message.
         self.is_awake.store(false, Ordering::SeqCst);
         let result = sleep(self.notified.load(Ordering::SeqCst));
+        // A sender that misses this store only causes a needless wake-up.
         self.is_awake.store(true, Ordering::Relaxed);
         result
     }
@@ -282,6 +291,8 @@ impl Mailbox {
 
     /// Takes all queued messages, and also returns the sequence number of the first.
     pub fn take_numbered(&self) -> (u64, VecDeque<Message>) {
+        // Cleared before the queue is taken. In the other order, a message in between would stay queued without the
+        // flag.
         self.notified.store(false, Ordering::Release);
         let mut queue = self.queue.lock();
         (queue.push_bytes, queue.in_transit_bytes) = (0, 0);

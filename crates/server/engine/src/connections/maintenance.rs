@@ -165,6 +165,7 @@ impl Route {
         let ip = primary.host.parse().ok().map(|ip: IpAddr| ip.to_canonical());
         let is_loopback = ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified())
             || primary.host.eq_ignore_ascii_case("localhost");
+        // A remote client would reach its own host at a loopback address, and an external one its own private network.
         if is_loopback && !local_ip.is_loopback() || self.is_external && ip.is_some_and(is_private)
         {
             return false;

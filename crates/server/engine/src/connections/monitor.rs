@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The monitoring connections.
 #[derive(Debug)]
 pub struct Monitors {
+    /// The length of `clients`. It only decides whether to take that lock, so `Relaxed` suffices.
     count: AtomicUsize,
     clients: Mutex<Vec<(u64, usize)>>,
 }

@@ -86,6 +86,8 @@ struct Registry {
 #[derive(Debug)]
 pub struct PubSub {
     registry: Mutex<Registry>,
+    /// The number of subscriptions, which lets a publisher skip the lock. It is raised before a subscription is
+    /// confirmed, so a message that is published after the confirmation is never skipped.
     subscribers: AtomicUsize,
     resubscriptions: Resubscriptions,
 }
@@ -182,6 +184,7 @@ impl PubSub {
         target: usize,
         transfer: impl FnOnce(),
     ) {
+        // Publishers use the event loop in the registry, not the client's route, so both must change in one step.
         let mut registry = self.registry.lock();
         if !loops.reroute(client, target, transfer) {
             return;

@@ -167,6 +167,7 @@ pub struct Tracking {
     keys: AtomicUsize,
     items: AtomicUsize,
     prefixes: Mutex<Prefixes>,
+    /// The number of prefixes, stored under their lock. A writer only uses it to skip that lock, so `Relaxed` suffices.
     prefix_count: AtomicUsize,
     client_count: AtomicUsize,
     /// The segment to evict from next when the table is too large.
@@ -281,6 +282,7 @@ impl Tracking {
     ) {
         let flags = client.tracking();
         let given = flags & flag::CACHING != 0;
+        // `CLIENT CACHING` is an exception to the mode: with `OPTOUT` it excludes the read, and `OPTIN` requires it.
         let left_out = if given { flag::OPTOUT } else { flag::OPTIN };
         if flags & (flag::BCAST | left_out) != 0 {
             return;
@@ -413,6 +415,7 @@ impl Tracking {
     fn evict_keys(&self, clients: &Clients, loops: &Loops, max: usize) {
         let mut random = Random::from_system();
         let mut empty = 0;
+        // Other threads update the count after the table, so a full round of empty segments also ends the loop.
         while self.keys.load(Ordering::Relaxed) > max && empty < SEGMENTS {
             let index = self.next.fetch_add(1, Ordering::Relaxed) % SEGMENTS;
             let mut segment = self.segments[index].lock();

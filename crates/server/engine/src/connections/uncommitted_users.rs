@@ -21,6 +21,7 @@ impl Node {
     /// Records that the next entry of the log changes the users in `names`. The caller has exclusive access.
     pub(super) fn note_user_changes(&self, names: impl Iterator<Item = Vec<u8>>) {
         let Some(before) = self.hold_for_message() else { return };
+        // The entry is not in the log yet. Any commit offset beyond the current end includes it.
         let hold = Hold { offset: before.offset + 1, ..before };
         let accounts = self.connections().accounts();
         let mut new: Vec<Change> =
@@ -40,6 +41,7 @@ impl Node {
             |user: Option<Arc<User>>| user.is_some_and(|user| user.accepts_password(password));
         let masteruser = self.settings().masteruser.get();
         let oldest = self.uncommitted_users().into_iter().find(|change| change.name == name);
+        // The oldest change has the last committed definition. A password that fails either way is rejected at once.
         oldest.is_some_and(|change| !accepts(change.previous))
             && name != if masteruser.is_empty() { acl::DEFAULT } else { &masteruser[..] }
             && accepts(self.connections().accounts().user(name))

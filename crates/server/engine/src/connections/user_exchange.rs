@@ -96,6 +96,7 @@ fn run(exchange: &Exchange<'_>, task: Task<Option<PendingReply>>) {
 fn catch_up(exchange: &Exchange<'_>) {
     let node = exchange.node;
     let peers = peers(exchange.node);
+    // The owner of all assigned slots has no source to wait for. A node that sees no slots may not have joined yet.
     let mut is_ready = peers.is_empty() && !node.shard_slots().is_empty();
     for peer in peers {
         match reconcile(exchange, peer) {

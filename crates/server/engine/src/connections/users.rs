@@ -50,10 +50,12 @@ pub fn change<T>(
 pub fn apply_records(node: &Node, changes: &Records, is_remote: bool) -> Vec<Arc<ClientInfo>> {
     let accounts = node.connections().accounts();
     let context = accounts.rule_context();
+    // Before the change, because this records the previous definitions.
     node.note_user_changes(changes.triples().map(|[name, ..]| name));
     accounts.change_users(|users| accounts.replicated.apply(changes, users, &context));
     let mut to_close = update_connections(node, |name| changes.may_affect(name));
     if is_remote {
+        // A login is doubtful if it was checked against the configured users, or after the change was made elsewhere.
         let is_first = !accounts.readiness.is_ready();
         revoke_logins(node, &mut to_close, |name, since| {
             is_first && changes.contains(name) || changes.was_changed_before(name, since)
@@ -130,6 +132,7 @@ fn update_connections(node: &Node, has_changed: impl Fn(&[u8]) -> bool) -> Vec<A
             to_close.push(client);
             continue;
         };
+        // A change never logs a client out. It logs one in if a new connection would now need no password either.
         client.login.set(&user, client.login.is_authenticated() || opens && user.is_open());
         if !Arc::ptr_eq(&user, &before) && !user.is_free() {
             limited.insert(client.id, (client, user));

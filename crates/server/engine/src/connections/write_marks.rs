@@ -60,6 +60,7 @@ impl WriteMarks {
             return;
         }
         if marks.len() >= MARKS_MAX {
+            // The first mark now stands for both dropped positions, so that WAIT reports them as lost.
             marks.remove(1);
             marks[0].position = None;
         }

@@ -86,6 +86,7 @@ impl Clients {
             if self.memory() <= limit {
                 break;
             }
+            // First, so that the later reports of its event loop count as 0.
             client.mark_closing();
             self.set_memory(&client, 0);
             by_id.remove(&client.id);
