@@ -305,6 +305,7 @@ impl<'a> Budget<'a> {
         let command = self.command.filter(|_| bytes > UNCHECKED_BYTES_MAX)?;
         let levels = self.node.levels();
         let is_replying = self.meter().reply_start.get().is_some();
+        // A write that is replying has already changed data, and one that only deletes frees memory.
         let has_priority =
             command.flags.has(Flag::Write) && (is_replying || !command.may_allocate());
         let level = if has_priority { levels.last_resort() } else { levels.grantable() };
@@ -317,6 +318,7 @@ impl<'a> Budget<'a> {
         if bytes > meter.confirmed_bytes.get()
             && let Some(level) = self.level_for(bytes)
         {
+            // Released first, or the command's own earlier reservation would count against the new one.
             meter.reservation.take();
             let reservation = self
                 .node

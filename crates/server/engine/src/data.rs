@@ -40,6 +40,7 @@ pub struct Data {
     own_keys: OwnKeys,
     /// Auxiliary data of unavailable modules, as loaded with the dataset.
     unknown_modules: Mutex<Arc<Vec<ModuleData>>>,
+    /// Writers add to it inside their request batches, so the exclusive keyspace lock orders the `Relaxed` accesses.
     changes: AtomicU64,
     survey: survey::Survey,
 }

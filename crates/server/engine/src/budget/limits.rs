@@ -80,6 +80,7 @@ pub(super) fn allows_work(
     input_bytes: impl FnOnce() -> usize,
 ) -> bool {
     let limit = length(node.settings().request_work_limit.count());
+    // Only extensions have a work limit, and it grows with their input, so that a value of any size can be processed.
     steps <= limit
         || limit == 0
         || !is_extension(command)

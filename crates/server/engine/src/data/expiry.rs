@@ -35,6 +35,7 @@ pub fn remove_expired(
 ) {
     for key in keys {
         let location = KeyLocation::of(key);
+        // The changes of a long script are not in the log yet, and this deletion must not precede them.
         if node.data().reservations().holds(location.shard()) {
             continue;
         }
@@ -130,6 +131,7 @@ impl Expirer {
         let horizon = node.services().change_listener().map(ChangeListener::expiry_horizon);
         let now = base::clock::unix().min(horizon.unwrap_or(Millis(u64::MAX)));
         let changes = node.data().changes();
+        // Only a change or the passing of time can make a key due. A clock that steps back also ends the quiet span.
         if self.quiet.as_ref().is_some_and(|(seen, span)| *seen == changes && span.contains(&now)) {
             return false;
         }

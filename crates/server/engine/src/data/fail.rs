@@ -11,6 +11,7 @@ impl Node {
     pub fn fail(&self, reason: &str) {
         let is_replica = self.role().is_replica();
         let is_first = self.data().failure().enter(reason, || {
+            // Writes are paused before the failure is visible, so that they wait for a switchover instead of failing.
             if !is_replica {
                 self.pause_for_failure();
             }

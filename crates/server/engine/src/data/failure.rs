@@ -29,6 +29,9 @@ pub struct Failure {
     /// The first reason for the failure.
     reason: Mutex<Option<String>>,
     /// The node has failed.
+    ///
+    /// The first failure stores this with `Release` after the reason and the write pause, so that a thread whose
+    /// `Acquire` load reads that store sees both.
     has_failed: AtomicBool,
     /// A switchover to a replica has been attempted.
     has_tried: AtomicBool,

@@ -101,6 +101,7 @@ impl Node {
                     .flat_map(linked_keys)
                     .for_each(&mut add);
             }
+            // A key with an expiry may be gone by the time that the command looks it up, and is then created again.
             let may_be_missing = entry.is_none_or(|entry| entry.expire_at().is_some());
             if may_be_missing && command.flags.has(Flag::CreatesLinkedKeys) {
                 for (_, state) in self.data().extensions().iter() {

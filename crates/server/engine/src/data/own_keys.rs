@@ -59,6 +59,7 @@ impl Schedule {
 #[derive(Debug)]
 pub(crate) struct OwnKeys {
     schedule: Mutex<Schedule>,
+    /// `schedule` has checks. A stale value only delays a step or wastes one, so `Relaxed` suffices.
     any: AtomicBool,
 }
 
@@ -111,6 +112,8 @@ impl OwnKeys {
         }
         for _ in 0..STEP_KEYS {
             let Some((name, check)) = self.schedule.lock().pop_due(now) else { return false };
+            // A key is noted before its command runs, so an early check may miss the key or its expiry, and is
+            // repeated.
             let settled_at = Some(check.written_at + WRITTEN_AFTER).filter(|at| *at > now);
             let next = expire(keyspace, &name, now, &mut free).into_iter().chain(settled_at).min();
             let mut schedule = self.schedule.lock();

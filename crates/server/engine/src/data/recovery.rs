@@ -26,6 +26,8 @@ pub fn poll(node: &Node) {
         // A switchover that a user started may be aborted, in which case a later call retries.
         return;
     }
+    // There is only one attempt, and a voter steps down through its group instead. Without a switchover, all that
+    // remains is to end the pause that the failure has started, so that writes fail instead of waiting.
     let starts_switchover =
         is_followed && !failure.has_resigned() && !node.role().resigns_on_failure();
     if !starts_switchover && !node.role().pause().is_failing_over() {

@@ -33,6 +33,10 @@ pub(crate) enum ReservedBy {
 }
 
 /// The reservations of a node.
+///
+/// The shard lock orders a reservation before every check of that shard. A script releases its shards without their
+/// locks, so there the `Release` stores pair with the `Acquire` loads: a command that finds a shard free sees the
+/// script's effects.
 #[derive(Debug)]
 pub struct Reservations {
     /// The number of reserved keys, combined with [`SCRIPT`], [`OPEN_SLOTS`] and [`COLD_VALUES`].
@@ -144,6 +148,7 @@ impl Reservations {
     /// Reserves a shard for the running script, which must hold the shard's lock or the exclusive keyspace lock.
     pub(crate) fn take(&self, shard: u16) {
         let (word, bit) = bit_position(shard);
+        // Only the thread of the running script changes the bits, so it can test them with `Relaxed`.
         if let Some(word) = self.shards.get(word)
             && word.load(Ordering::Relaxed) & bit == 0
         {
@@ -176,6 +181,7 @@ impl Reservations {
 
     /// Returns and clears the flag for delayed commands. Called after releasing a reservation.
     pub(crate) fn take_held_back(&self) -> bool {
+        // Pairs with the fence in `holds_back`, and keeps the release ahead of the read of the flag.
         fence(Ordering::SeqCst);
         self.holds_back.swap(false, Ordering::AcqRel)
     }

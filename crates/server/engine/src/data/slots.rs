@@ -42,6 +42,9 @@ pub struct Slots {
     /// The number of times that `routes` was replaced.
     version: AtomicU64,
     /// One bit for each stable slot that this node or its primary serves. This suffices for most commands.
+    ///
+    /// These bits and the flags are `Relaxed` copies of `routes`, which publish no other data. A command that is
+    /// admitted during a replacement is checked again under its shard locks (`Node::set_routes`).
     stable: [AtomicU64; SLOT_COUNT / WORD_BITS],
     /// The stable slots belong to this node's primary.
     of_primary: AtomicBool,
@@ -98,6 +101,7 @@ impl Slots {
         self.has_previous_rules.store(routes.previous_rules.is_some(), Ordering::Relaxed);
         self.holds.store(!routes.held.is_empty(), Ordering::Relaxed);
         *current = Arc::clone(routes);
+        // Last, so that a thread that reads the new version also sees the new table and its flags.
         self.version.fetch_add(1, Ordering::Release);
     }
 

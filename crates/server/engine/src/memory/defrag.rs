@@ -27,6 +27,8 @@ const FUTILE_PAUSE_MS: u64 = 10_000;
 const OCCUPIED_PAUSE_MS: u64 = 250;
 
 /// The state and counters of active defragmentation.
+///
+/// The atomics only pace the work and publish no other data, so all accesses are `Relaxed`.
 #[derive(Debug, Default)]
 pub struct Defrag {
     hints: OnceLock<Option<Hints>>,
@@ -94,6 +96,8 @@ impl Defrag {
         }
         let sparse_bytes = sparse_bytes();
         let remaining_bytes = self.remaining_bytes.fetch_min(sparse_bytes, Ordering::Relaxed);
+        // A pass is worthwhile if fragmentation has grown beyond what the last one could not free. Above the ceiling,
+        // any notable fragmentation is worth a pass, unless one has just failed to help.
         let is_last_resort = resident_bytes > levels.ceiling()
             && sparse_bytes >= levels.unit() / 4
             && base::clock::monotonic().0 >= self.futile_until_ms.load(Ordering::Relaxed);

@@ -77,6 +77,8 @@ enum Remedy {
 impl Shortage {
     fn remedy(self, waited_us: u64) -> Remedy {
         let Shortage { missing, transient, sparse, lendable } = self;
+        // The value is what would still be missing after defragmentation. The cheapest remedy that suffices comes
+        // first.
         match missing.saturating_sub(sparse) {
             _ if missing <= transient && waited_us < PATIENCE_US => Remedy::Wait,
             0 => Remedy::Defragment,
@@ -151,8 +153,11 @@ impl Demand {
             || memory.lazyfree().has_databases()
             || waited_us < PATIENCE_US && node.has_unpurged_pages();
         match shortage.remedy(waited_us) {
+            // Wait for reliable sizes, unless the shortage is so large that no such change is likely to cover it.
             _ if is_unreliable && shortage.missing < levels.0 / 2 => {}
             Remedy::Refuse => return false,
+            // The data is still above the limit of an earlier loan, so a further one would evict for the same bytes
+            // twice.
             _ if is_evicting => memory.usage().set_evicting(true),
             Remedy::Wait => {}
             Remedy::Defragment => memory.defrag().request(process.resident_bytes()),

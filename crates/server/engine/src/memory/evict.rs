@@ -262,6 +262,7 @@ impl Evictor {
 fn offer(pool: &mut Vec<Candidate>, score: u64, db: DbId, key: &[u8]) {
     let at = pool.partition_point(|other| other.score < score);
     let full = pool.len() >= POOL_MAX;
+    // The candidate is worse than all in a full pool, or is in the pool already.
     if (full && at == 0) || pool.iter().any(|other| other.db == db && *other.key == *key) {
         return;
     }
@@ -301,6 +302,7 @@ impl Worker<'_> {
         let node = self.node();
         match node.room() {
             Room::Enough => result,
+            // The data exceeds `maxmemory` and nothing can be evicted, so waiting for the process would not help.
             _ if result == EvictionResult::None => result,
             Room::Soon => EvictionResult::Waiting,
             Room::Short(_)
@@ -339,6 +341,8 @@ impl Worker<'_> {
             return EvictionResult::Waiting;
         }
         let is_in_import_mode = node.is_in_import_mode();
+        // A replica or a paused primary leaves its data as it is. Import mode does not evict either, but must reject
+        // writes.
         if !node.removes_keys() && !is_in_import_mode {
             return EvictionResult::Enough;
         }
@@ -348,6 +352,7 @@ impl Worker<'_> {
         if over == 0 {
             return EvictionResult::Enough;
         }
+        // The excess may disappear without an eviction, so writers wait for that first.
         if is_flushing || node.memory().cold_store().is_some_and(ColdStore::request_counted_memory)
         {
             return EvictionResult::Waiting;
@@ -554,6 +559,7 @@ fn measure_excess(node: &Node, limit: i64, used: impl FnOnce(u64) -> i64) -> u64
     let request_bytes = || node.memory().usage().request_bytes();
     let earlier_request_bytes = request_bytes();
     let used = used(not_counted + earlier_request_bytes);
+    // A request may have started or ended during the measurement, so the larger of its two sizes applies.
     let not_counted =
         not_counted + earlier_request_bytes.max(request_bytes()) + pending_free_bytes(node);
     let over = used.saturating_sub_unsigned(not_counted).saturating_sub(limit);

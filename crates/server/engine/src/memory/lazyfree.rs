@@ -27,6 +27,8 @@ enum Garbage {
     Databases(Vec<Db>),
 }
 
+/// The progress of the lazy free thread. It lowers `pending` and `pending_flushes` with `Release` after it has freed
+/// the objects, so a reader whose `Acquire` load finds nothing pending also measures the freed memory.
 #[derive(Debug, Default)]
 struct Counters {
     pending: AtomicU64,

@@ -340,6 +340,7 @@ impl Node {
     #[inline]
     pub(crate) fn room(&self) -> Room {
         let is_due = usage::allocated_by_thread() >= NEXT_MEASUREMENT.get();
+        // A full process is measured again by time, because waiting writers allocate nothing.
         if is_due || self.memory().process().is_full() {
             self.check_room(is_due)
         } else {
@@ -367,6 +368,8 @@ impl Node {
         }
         let full_since_us = process.full_since_us.load(Relaxed);
         let occupied_us = process.occupied_us.load(Relaxed);
+        // Writers wait while a pass or the draining of buffers is freeing memory, but for buffers only for a limited
+        // time. Only a process that stays full after that is short of memory because of its data.
         match () {
             () if self.memory().defrag().is_urgent() => Room::Soon,
             () if is_occupied && now_us > full_since_us + DRAIN_US_MAX => Room::Occupied,
@@ -427,6 +430,7 @@ impl Node {
             huge_pages::disable_near_limit();
         }
         self.persistence().snapshot_queues().set_room_bytes(is_tight.then(|| levels.unreserved()));
+        // The new measurement includes the earlier evictions, so one thread may evict for it again.
         process.is_claimed.store(false, Relaxed);
         NEXT_MEASUREMENT.set(
             usage::allocated_by_thread() + step_bytes(levels, committed_bytes, self.loop_count()),

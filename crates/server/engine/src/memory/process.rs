@@ -68,6 +68,9 @@ pub(crate) enum Room {
 }
 
 /// The latest measurement, and what the budget has cost clients.
+///
+/// The fields are estimates that publish no other data, so all accesses are `Relaxed`. A reader may combine the values
+/// of two measurements, which the next measurement corrects.
 #[derive(Debug, Default)]
 pub struct ProcessMemory {
     /// `maxmemory`, or less if the process cannot hold that much.
@@ -137,6 +140,7 @@ impl ProcessMemory {
     /// Ends the loan to requests. Returns whether there was one.
     pub(super) fn end_loan(&self) -> bool {
         let bytes = self.maxmemory_bytes();
+        // The load avoids a write to a cache line that every command reads.
         self.data_limit_bytes() != bytes && self.data_limit_bytes.swap(bytes, Relaxed) != bytes
     }
 

@@ -207,6 +207,8 @@ pub struct MemoryUsage {
     pub(crate) request_bytes: Arc<AtomicUsize>,
     /// The memory limit of the host or container, and the time at which it is read again.
     host_limit_bytes: AtomicU64,
+    /// The time is stored with `Release` after the limit, so a thread that finds it in the future never reads the
+    /// initial limit of 0.
     host_limit_expiry_us: AtomicU64,
 }
 
@@ -248,6 +250,7 @@ impl MemoryUsage {
 
     /// Sets the estimate from the allocator's total.
     pub fn confirm(&self) -> i64 {
+        // The total includes this thread's unpublished allocations, which `publish` must not add again.
         LOCAL.with(|local| local.published.set(local.balance()));
         let used = used_memory().cast_signed();
         self.used.store(used, Ordering::Relaxed);

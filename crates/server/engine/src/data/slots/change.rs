@@ -29,9 +29,12 @@ impl Node {
         if before == routes {
             return;
         }
+        // Before the table changes, so that a command that was admitted with the old one checks again under its locks.
         self.data().reservations().note_open_slots(true);
         self.data().slots().set(&routes);
         drop(source);
+        // With exclusive access, no such command is left. Without it, the flag stays set, which only costs extra
+        // checks. The table is read again, because another thread may have replaced it since.
         if let Some(_exclusive) = self.exclusive_when_quick() {
             let current = self.data().slots().routes();
             self.data().reservations().note_open_slots(!current.open.is_empty());

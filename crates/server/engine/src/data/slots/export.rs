@@ -104,6 +104,7 @@ impl Node {
             through = Some(hash);
         }
         let through = through.filter(|_| !is_last).unwrap_or(u64::MAX);
+        // Read under the lock, so that every change of these keys is either in the batch or after this offset.
         let at = self.role().log().end();
         drop(shard);
         Ok(Some(KeyBatch { keys: serializer.finish()?, through, at }))

@@ -75,6 +75,7 @@ impl Slots {
             let reads_replicas = case.session.info.has(ClientFlag::ReadsReplicas);
             reads_replicas && kind_of(case) == Kind::Read
         };
+        // On a replica, the stable slots are those of its primary, and only reads after READONLY may use them.
         self.is_stable(slot)
             && !self.has_previous_rules.load(Ordering::Relaxed)
             && (!self.of_primary.load(Ordering::Relaxed) || may_have())

@@ -86,6 +86,8 @@ impl<'n> MovingKeys<'n> {
         });
         let connections = self.node.connections();
         connections.tracking().invalidate_moved(connections.clients(), connections.loops(), moves);
+        // `moves` compares the new rules with the installed ones, so all its uses precede this. The insertions follow
+        // it, because `shard_of` uses the installed rules.
         Slot::install_rules(rules);
         for (db, entry) in moved {
             let shard = Keyspace::shard_of(entry.key());

@@ -31,6 +31,7 @@ pub(crate) fn tick(node: &Arc<Node>) {
         // The dataset is about to be replaced.
         return defrag.urgent_bytes.store(0, Ordering::Relaxed);
     }
+    // Writers wait for an urgent pass, so that does not wait for the next periodic check.
     if !is_wanted(node) || !due && !defrag.is_urgent() {
         return;
     }
