@@ -335,6 +335,7 @@ impl CommandTable {
             Scope::Keys
         };
         let only_reads = flags.has(Flag::ReadOnly) && !flags.has(Flag::MayReplicate);
+        // Scripts and reads that reorganize a value, such as PFCOUNT, change stored data without the write flag.
         let may_change = flags.has(Flag::Write) || scope != Scope::None && !only_reads;
         let is_local = is_local(spec, name_words);
         let endpoint = gates::endpoint::route_of(spec);

@@ -85,6 +85,7 @@ impl Context<'_> {
     /// Locks `key` again after [`Context::unlock_key`]. Its value may have changed. If this returns false, the request
     /// is parked and runs again from the start, so the handler must return without a reply.
     pub fn relock_key(&mut self, key: &[u8]) -> bool {
+        // The key may have been reserved while it was unlocked. The retry makes the exact check.
         let is_locked = self.keys.try_relock(key) && !self.node.data().reservations().any();
         if !is_locked {
             *self.outcome = Outcome::Parked;
@@ -149,6 +150,7 @@ impl Context<'_> {
     /// Blocks the connection on keys that the command has locked. The handler must not write a reply.
     pub fn block(&mut self, request: Request<'_>, wait: Wait<'_>) {
         *self.outcome = Outcome::Blocked;
+        // A served request that blocks again is still registered, and retains its position in the queues.
         if self.session.served {
             self.session.again_in = wait.again_in;
             return;

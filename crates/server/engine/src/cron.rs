@@ -31,6 +31,7 @@ pub fn tick(node: &Arc<Node>) {
     node.expire_loan();
     defrag::pass::tick(node);
     let limit = node.memory().process().data_limit_bytes().cast_signed();
+    // Without this, a node that receives no commands would never evict, for example after `maxmemory` was lowered.
     if limit > 0 && used > limit && node.removes_keys() {
         node.memory().usage().set_evicting(true);
     }

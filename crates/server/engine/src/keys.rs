@@ -291,6 +291,8 @@ impl<'a> Keys<'a> {
     pub(crate) fn finish(&mut self) -> LookupEffects {
         if self.left.noted.is_some() {
             for (db, key) in std::mem::take(&mut self.left.noted().lapsed) {
+                // `shard` removes an expired key as a side effect. The lookup could not, because it returns a shared
+                // borrow.
                 let _taken_out = self.shard(db, &key).is_some();
             }
         }

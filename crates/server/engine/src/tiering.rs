@@ -133,6 +133,9 @@ struct ReadQueue {
 }
 
 /// The state of tiered storage.
+///
+/// Apart from `staging_nodes`, the atomics are estimates and hints, and use `Relaxed`. Each replacement of a value is
+/// decided under its shard lock, and every thread that waits for one of them also polls.
 #[derive(Debug)]
 pub struct Tier {
     store: Store,

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 pub(crate) struct Waker(OnceLock<Box<dyn Fn() + Send + Sync>>);
 
 impl Waker {
-    /// Sets the callback, which must be fast and must not take locks.
+    /// Sets the callback, which runs on the thread that calls `wake` and must be fast.
     pub(crate) fn set(&self, waker: Box<dyn Fn() + Send + Sync>) {
         let _first_wins = self.0.set(waker);
     }

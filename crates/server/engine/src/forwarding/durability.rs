@@ -40,6 +40,7 @@ impl Node {
         let is_primary = !self.role().is_replica();
         let is_cluster = self.data().slots().is_on();
         let generation = self.role().barrier().generation();
+        // A full sync has replaced the log since the session's last local write, so its offset means nothing now.
         let is_replaced = session.last_write > Offset(0) && session.write_generation != generation;
         let mut marks = session.info.write_marks.take();
         let mut is_lost = is_replaced;
@@ -47,6 +48,8 @@ impl Node {
             session.last_write = Offset(0);
         }
         session.write_generation = generation;
+        // A write that this primary has counts as a local one. Any other is left to the node that may have it. Outside
+        // a cluster, a primary is the only such node, so a write that it does not have is lost.
         marks.retain(|mark| match mark.position {
             Some(position) if is_primary && self.has_position(position) => {
                 session.last_write = session.last_write.max(position.offset);

@@ -53,6 +53,7 @@ impl Operation for FanOut {
     }
 
     fn combine(&mut self, round: &Round<'_>, mut replies: Vec<Reply>) -> Step {
+        // The error may be that of a replica, so only an attempt on the primaries decides the reply.
         if replies.iter().any(Reply::is_error) {
             self.turn = None;
             if self.uses_replicas {

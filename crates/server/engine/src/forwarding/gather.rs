@@ -155,6 +155,7 @@ impl Operation for Gather {
                 continue;
             }
             if reply.is_error() && !self.merges_errors {
+                // Only slots can be retried, because their owner may change. A part for a named node is sent once.
                 let is_retried = !slots.is_empty() && reply.is_transient();
                 if is_retried { &mut transient } else { &mut failure }.get_or_insert(reply);
             } else if !self.is_probing {

@@ -155,7 +155,10 @@ impl Forward {
                 Step::Poll(_) if is_outdated || node.role().is_passive() && !is_read => {
                     Step::Restart
                 }
+                // The placement rules have changed during the wait, so the keys must be divided again.
                 Step::Done(reply) if is_outdated && is_cross_slot(&reply) => Step::Restart,
+                // An error would imply that the write has not run. A lost connection is how clients learn that it may
+                // have.
                 Step::Done(reply) if reply.has_unknown_outcome() => Step::Disconnect,
                 step => step,
             },

@@ -75,12 +75,15 @@ impl Node {
 
     /// Returns whether this node is a read-only replica that forwards the session's writes instead of rejecting them.
     pub(crate) fn forwards_writes(&self, session: &Session) -> bool {
+        // A cluster forwards by slot instead. A session that the primary cannot serve gets `READONLY` from this node,
+        // unless the setting requires disconnecting it.
         let is_enabled = || {
             self.is_forwarding_enabled(&session.info)
                 && !self.data().slots().is_on()
                 && (self.disconnects_writers()
                     || !session.watches_locally() && session.info.login.can_be_forwarded())
         };
+        // A writable replica runs writes itself, and a voter without a primary has no node to forward them to.
         self.active_gates() & (gates::READ_ONLY | gates::NO_PRIMARY) == gates::READ_ONLY
             && !session.runs_locally
             && self.role().is_local_replica()
@@ -97,6 +100,8 @@ impl Node {
         let needs_data = |command: &CommandEntry| {
             gates::accesses_keys(command) || is_endpoint && command.flags.has(Flag::MayReplicate)
         };
+        // The cases are a transaction whose keys the primary watches, a client that must see current data because it
+        // uses the endpoint or has such a WATCH, and a read that a lossless replica may not serve.
         session.runs_watched_remotely(command)
             || (is_endpoint || session.watches_remotely())
                 && gates::runs_any(self, session, command, needs_data)
@@ -148,6 +153,8 @@ impl Node {
         let Admission { session, command, .. } = *case;
         let client = &session.info;
         let expects_primary = || {
+            // The client has connected before it could discover the switchover, or uses an address that follows the
+            // primary.
             self.role().pause().predates_switchover(client.created)
                 || self.is_switching_over(client)
                 || self.is_forwarding_enabled(client)

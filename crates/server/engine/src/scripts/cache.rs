@@ -109,6 +109,7 @@ impl ScriptCache {
     /// Removes all scripts.
     pub fn flush(&self) {
         let flushed = std::mem::take(&mut *self.cache.lock());
+        // After the cache is emptied, so that a thread that sees the new count cannot compile a flushed script again.
         self.flushes.fetch_add(1, Ordering::Release);
         drop(flushed);
     }

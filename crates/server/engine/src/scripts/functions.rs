@@ -231,6 +231,7 @@ impl Functions {
         Arc::make_mut(&mut state.libraries).0.extend(added.0);
         let errors: Vec<_> =
             described.into_iter().filter_map(|library| state.catalog.add(library).err()).collect();
+        // Under the lock, so that a thread that sees the new count and then takes the lock finds the new catalog.
         self.removals.fetch_add(has_removed.into(), Ordering::Release);
         self.changes.fetch_add(1, Ordering::Release);
         drop(state);

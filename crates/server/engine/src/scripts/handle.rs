@@ -32,6 +32,8 @@ pub(crate) struct ScriptHandle {
     pub(crate) name: Name,
     /// Where execution starts: on an event loop (0) or the script thread ([`SCRIPT_THREAD_NEXT`], [`SCRIPT_THREAD_ALWAYS`]). Shared by all
     /// threads.
+    ///
+    /// It is only a hint, because a run on the wrong thread restarts or merely waits, so `Relaxed` suffices.
     start_mode: Arc<AtomicU8>,
     /// Set once a function has changed the variables of its library, and shared by all its functions. From then on, only the
     /// script thread's copy of the variables is valid.

@@ -69,6 +69,9 @@ pub struct LongScripts {
     /// The running script has exceeded `busy-reply-threshold`.
     is_late: AtomicBool,
     /// The running script has been killed.
+    ///
+    /// It is set and cleared only while `running` is locked, and `begin_writing` tests it under that lock. A script is
+    /// therefore never killed after its first write, and a kill never carries over to the next script.
     is_killed: AtomicBool,
     /// The running script is aborted once it has exceeded `busy-reply-threshold`, although it has written.
     is_abandoned: AtomicBool,

@@ -28,6 +28,8 @@ pub(crate) const WRITES_ONLY: u16 = 1024;
 pub(crate) const OF_COMMANDS: u16 = HOT_KEYS | SLOTS | COMPATIBILITY;
 
 /// The currently enabled observer flags.
+///
+/// They only select extra work and publish no other data, so `Relaxed` suffices.
 #[derive(Debug, Default)]
 pub struct AccessFlags(AtomicU16);
 

@@ -101,6 +101,8 @@ impl ColdStore for Attachment {
 
     fn load_for_expiry(&self, db: DbId, key: &[u8]) {
         let token = Arc::clone(&self.tier.expiry_token);
+        // The references are that of the tier and this one. A third belongs to a load that is running or about to
+        // start.
         if Arc::strong_count(&token) == 2 {
             self.tier.load(std::iter::once(TierKey::new(db, key)), token);
         }

@@ -60,6 +60,7 @@ impl<'a> Compactor<'a> {
                 let cold = shard.find(db, location.hash, record.key)?.cold()?;
                 (cold.stub().address == address).then_some((db, cold))
             };
+            // Without a stub that points to it, the record is dead: its value has been loaded, replaced or deleted.
             let Some((db, cold)) = shard.all_dbs().find_map(|(db, _)| stub_in(db)) else {
                 continue;
             };

@@ -155,6 +155,7 @@ impl<'a> ValueWriter<'a> {
         let Some(address) = store(self, entry)? else { return Ok(0) };
         let stub = codec::stub(entry, address, self.eligibility.types);
         let value = shard.exchange(key.db, key.location.hash, stub.entry(&key.name));
+        // Freeing a large value takes long, so the shard is unlocked first.
         drop(shard);
         drop(value);
         self.buffer.clear();
@@ -349,6 +350,8 @@ impl<'a> Offloader<'a> {
         }
         match result.and(chunks) {
             Ok(_) => {
+                // A step that has freed nothing is repeated at once only while the sweep can still find other
+                // candidates.
                 let may_find_more = self.tier.status() == Status::Ok && !self.in_use.block_sweep();
                 freed > 0 || has_compacted || has_more_chunks || may_find_more
             }
@@ -392,6 +395,7 @@ impl<'a> Offloader<'a> {
         let mut writer = ValueWriter::new(self.tier, node);
         let (mut freed, count) = self.offload_loaded(&mut writer, clock, wanted);
         self.steps_since_sample += 1;
+        // Loaded values are the cheapest to offload. The sweep is skipped while they suffice, but not for long.
         let suffices = freed >= wanted || count >= SAMPLE_VALUES / 4;
         if suffices && self.steps_since_sample < STEPS_PER_SAMPLE_MAX {
             return (freed, Ok(()));

@@ -79,6 +79,8 @@ impl ValueWriter<'_> {
             self.write_parts(key, &mut parts, || Some(lock()).filter(|_| !must_stay()));
         let mut shard = lock();
         shard.unwatch(key.db, &key.name, &watch);
+        // The error is propagated only after the watch has been removed. The check is repeated under this lock, because
+        // the value may have changed after its last part was encoded.
         if !is_complete? || must_stay() {
             return Ok(0);
         }
@@ -115,6 +117,7 @@ impl ValueWriter<'_> {
         let needed =
             if copy.is_some() { CHANGES_BYTES.min(parts.memory_bytes) } else { parts.memory_bytes };
         let has_room = self.writer.has_room(needed + needed / OVERHEAD_DIVISOR, Purpose::Offload);
+        // Without room, only a value that may still equal its copy can move, because that writes no part.
         if !has_room && copy.as_ref().is_none_or(|copy| copy.is_outdated) {
             return Err(Full.into());
         }

@@ -32,6 +32,7 @@ impl Tier {
             self.load_and_wait(request.keys.into_iter());
             drop(completion);
             let _ended_or_not = request.end.recv_timeout(TIMEOUT);
+            // Before the pins are removed, so that `Lease::end` succeeds only for values that were still pinned.
             drop(request.end);
             self.pin(&[]);
         }

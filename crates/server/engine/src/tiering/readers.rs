@@ -70,6 +70,7 @@ impl Tier {
             drop(queue);
             idle.inspect(thread::Thread::unpark);
         }
+        // This reference has kept the group from completing before all its jobs were queued.
         self.leave(group);
     }
 
@@ -135,6 +136,7 @@ impl Tier {
             }
             self.wake();
             let now = clock::monotonic();
+            // Recently loaded values can return to their records even if nothing else can be offloaded.
             if !self.may_offload(node) && excess > self.loaded_bytes()
                 || now > *deadline.get_or_insert(now + MEMORY_TIMEOUT)
             {
@@ -174,6 +176,7 @@ impl Tier {
     fn await_progress(&self, node: &Node) -> bool {
         let mut before = None;
         while bytes_above(node, READ_PERCENT_MAX) > 0 {
+            // `replace` returns the previous value, so this holds if the last wait has seen no progress.
             if before.replace(self.progress()) == before {
                 return false;
             }
@@ -274,6 +277,7 @@ impl Tier {
         let parts = cold.entry().parts();
         let loaded = parts.is_none().then(|| self.describe(key, cold.stub(), &entry));
         let mut shard = keyspace.lock(location.shard());
+        // The shard was unlocked during the read. If the key has another value by now, the result is discarded.
         shard.find(db, location.hash, cold.key())?.cold().filter(|now| {
             match now.parts().zip(parts) {
                 // A compaction may have moved the record of the key during a long read.

@@ -148,6 +148,7 @@ impl Tier {
             node.room();
             let has_worked = offloader.step() | self.offload_outdated_shard(node);
             let now = clock::monotonic();
+            // Writers also resume if offloading cannot help, so that they evict or fail instead of waiting.
             let may_write = self.status() != Status::Ok || bytes_above(node, RESUME_PERCENT) == 0;
             if may_write && self.has_waiters.swap(false, Relaxed) {
                 node.connections().loops().wake();
