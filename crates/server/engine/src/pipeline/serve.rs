@@ -125,12 +125,14 @@ impl<'n> Worker<'n> {
         let session = Session::new(Arc::clone(&waiting.client));
         let (command, request) = self.request_of(waiting);
         let case = Admission { node: self.node, session: &session, command, request };
+        // A pause or a demotion needs exclusive access, so the verdict holds until this thread leaves.
+        self.enter();
         let verdict = gates::check(case, 0, None);
         let Some(key) = waiting.keys.first().filter(|_| matches!(verdict, Verdict::Pass)) else {
+            self.leave();
             waiting.run_again_in(Some(RETRY_DELAY));
             return;
         };
-        self.enter();
         self.effects.begin(self.node);
         self.deferred.push_back(((waiting.db, key.clone()), Arc::clone(waiting)));
         self.serve_deferred();

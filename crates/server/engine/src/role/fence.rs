@@ -145,13 +145,17 @@ impl Fence {
 
     /// Records that the sentinel confirmed the primary at `now`.
     pub fn confirm(&self, now: Millis) {
-        // This confirmation rests on replies from before the pending request, so it must not lift the block.
+        // This confirmation rests on replies from before a pending request, so it must not lift that block. A request is
+        // stored before its block, so either this load misses the block, or the next one sees the request.
+        let held_until = self.held_until.load(Ordering::Acquire);
         if self.needs_recheck.load(Ordering::Acquire) {
             return;
         }
         self.confirmed_at.store(now.0, Ordering::Release);
-        if self.held_until.load(Ordering::Acquire) != 0 {
-            self.held_until.store(0, Ordering::Release);
+        // The exchange fails if a newer block has started, which a later confirmation lifts.
+        let lift =
+            || self.held_until.compare_exchange(held_until, 0, Ordering::AcqRel, Ordering::Acquire);
+        if held_until != 0 && lift().is_ok() {
             self.waker.wake();
         }
     }
@@ -159,11 +163,10 @@ impl Fence {
     /// Blocks clients from `now` until the embedded sentinel, if any, has queried the others again. A restarted primary
     /// may be about to be replaced.
     pub fn request_recheck(&self, now: Millis) {
-        // Without a sentinel, nothing would lift the block. It is stored before the request, so the sentinel that takes
-        // the request (`AcqRel`) also sees the block that its confirmation must lift.
+        // Without a sentinel, nothing would lift the block.
         if self.confirmed_at.load(Ordering::Acquire) != 0 {
-            self.held_until.store((now + HELD_MAX).0, Ordering::Release);
             self.needs_recheck.store(true, Ordering::Release);
+            self.held_until.store((now + HELD_MAX).0, Ordering::Release);
             self.sentinel_waker.wake();
         }
     }
