@@ -143,6 +143,8 @@ impl Balancer {
         let rate: u64 = self.usages.iter().map(Usage::rate).sum();
         if let Some(last) = self.expansions.last_mut() {
             let fits = percent <= COMFORTABLE_PERCENT * last.from as u64;
+            // The last expansion was useless in this period if fewer event loops could carry the load, or if it has not
+            // raised the throughput.
             if fits || rate * 100 < last.rate * GAIN_PERCENT {
                 return self.count_useless_period(now);
             }

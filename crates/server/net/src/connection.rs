@@ -331,14 +331,17 @@ impl Connection {
     /// Returns whether a large argument or request is arriving, or has arrived since the last housekeeping.
     pub(crate) fn has_large_input(&self) -> bool {
         self.missing_bytes().is_some()
+            // Much unparsed input counts only where throttling does not limit it.
             || self.input.len() - self.parsed > HELD_INPUT_BYTES
                 && (self.hold == Suspension::Unread || !self.parser.is_between_requests())
+            // A client that sends one large request after another stays with direct reads in between.
             || self.reads_directly && self.input_peak >= LARGE_BYTES
     }
 
     /// Takes the input buffer if the next request, which ends at `end`, is the last one parsed.
     /// [`Connection::restore_input`] must follow the request.
     pub(crate) fn lend_input(&mut self, end: usize) -> Option<Arc<Vec<u8>>> {
+        // Later requests of the batch refer to the buffer by offset, so it must not be replaced before they have run.
         if end != self.parsed {
             return None;
         }
@@ -441,6 +444,9 @@ impl Connection {
     /// Returns whether reading is suspended because too much input is waiting to be executed, or more does not fit.
     pub(crate) fn is_input_throttled(&self) -> bool {
         let len = self.input.len() - self.consumed;
+        // Reading continues in the middle of a request, which could otherwise never complete. It also continues for a
+        // blocked client, whose disconnect must be noticed, and for one with unread replies, which may read only after
+        // it has sent its entire pipeline.
         self.input_demand.is_some()
             || len > TIGHT_INPUT_BYTES
                 && (len > HELD_INPUT_BYTES || self.is_process_tight)
@@ -561,6 +567,7 @@ impl Connection {
     /// Returns whether the output exceeds the hard limit of the client's class, or has exceeded the soft limit for too
     /// long at `now`.
     pub(crate) fn exceeds_output_limit(&mut self, settings: &Settings, now: Millis) -> bool {
+        // As in Redis, the limits apply only to the reply list, which follows the fixed buffer and grows in blocks.
         let listed = self.unsent().saturating_sub(REPLY_BUFFER_BYTES);
         let unsent = listed.next_multiple_of(REPLY_BLOCK_BYTES) as u64;
         if unsent == 0 {

@@ -194,6 +194,8 @@ impl LoopState<'_> {
             let measures = self.node.debug().is_on(DebugSwitch::MeasureCpu);
             let began_cpu_us = measures.then(base::clock::thread_cpu_us);
             let last_iteration = std::mem::replace(&mut self.now, Millis(began_us / 1000));
+            // This precedes all commands, because another node may have become the primary while this process was
+            // paused.
             self.node.check_fence(last_iteration, self.now);
             let before = self.worker.stats().processed.get();
             if let Some(forwarder) = &mut self.forwarder {
@@ -216,12 +218,16 @@ impl LoopState<'_> {
             if self.is_replaced {
                 return Ok(Exit::Replaced);
             }
+            // The commands may have sent messages to clients of this event loop, which then go out in the same
+            // iteration.
             if self.home.mailbox.has_mail() {
                 self.take_mail();
             }
             self.flush_forwarding();
             self.limit_clients();
             self.protect_process();
+            // The reply barrier holds replies until their writes are in the AOF, so appending first saves them an
+            // iteration.
             if self.node.settings().appendonly.get() && self.append_log().is_break() {
                 return Ok(Exit::Replaced);
             }
@@ -237,6 +243,7 @@ impl LoopState<'_> {
                     .stats()
                     .cron_us
                     .add(base::clock::monotonic_us().saturating_sub(began_us));
+                // Expiry and eviction may have added to the log, and housekeeping may have produced output.
                 self.write_all();
             }
             self.free_dead();
@@ -324,6 +331,8 @@ impl LoopState<'_> {
                 let mut counter = [0; 8];
                 // An empty counter means that this wake-up was merged with an earlier one.
                 let _ = rustix::io::read(&handle.wake, &mut counter);
+                // The counter is cleared before the queues are taken. In the other order, a connection that is added in
+                // between would lose its wake-up.
                 let accepted = std::mem::take(&mut *handle.inbox.lock());
                 for accepted in accepted {
                     self.adopt(accepted);
@@ -355,6 +364,8 @@ impl LoopState<'_> {
     }
 
     fn cron(&mut self) {
+        // A slow command keeps this thread out of the keyspace. The flags are cleared so that the event loop sleeps
+        // until the retry instead of spinning; the next steps set them again.
         if !self.worker.try_enter() {
             self.expiry_pending = false;
             self.eviction_pending = false;
@@ -373,6 +384,7 @@ impl LoopState<'_> {
         self.trim_probation();
         self.sweep = disconnect::next_sweep(&self.sweep, self.slots.len());
         self.rebalance();
+        // While a script blocks all clients, a running event loop is no evidence that the node serves them.
         if !self.node.is_blocked_by_script() {
             self.home.mailbox.note_served(self.now);
         }

@@ -132,6 +132,7 @@ impl OutputQueue {
             self.sent -= chunk.len();
             self.owned_bytes -= chunk.owned_bytes();
         }
+        // Freeing the prefix moves the rest of the chunk. Waiting for half of it keeps the total cost linear.
         if let Some(chunk) = self.chunks.front_mut()
             && self.sent >= SENT_BYTES_MAX.max(chunk.len() / 2)
         {

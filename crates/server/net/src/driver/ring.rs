@@ -241,6 +241,7 @@ impl Ring {
         let buffer = cqueue::buffer_select(entry.flags());
         let has_more = cqueue::more(entry.flags());
         let state = self.slots.get_mut(slot).filter(|state| state.generation == generation);
+        // The completion belongs to an earlier connection in this slot, but its buffer must still return to the kernel.
         let Some(state) = state else {
             return self.recycle_buffer(buffer);
         };
@@ -257,6 +258,8 @@ impl Ring {
             }
             (result, buffer) => {
                 self.recycle_buffer(buffer);
+                // A result of 0 is the end of input. A receive that found no buffer or was canceled leaves the
+                // connection intact, and is queued again below if the event loop still reads.
                 let is_transient = [-ENOBUFS, -ECANCELED].contains(&entry.result());
                 if result.is_ok() || !is_transient {
                     self.events.push_back((Event::End { slot }, generation));
@@ -296,6 +299,7 @@ impl Ring {
             let PendingSend { slot, bytes, done, .. } = sending;
             self.sent.push_back(SendCompletion { slot, bytes, done, result });
         } else if let Some(sending) = self.sends.get_mut(at) {
+            // The connection has been closed. Its buffer was retained only because the kernel could still read it.
             *sending = None;
         }
         self.free_sends.push(at);
@@ -351,6 +355,7 @@ impl Driver for Ring {
         if queued_sends > 0 && waits && timeout_ms > 0 {
             arguments = arguments.min_wait_usec(SEND_WAIT_US);
         }
+        // Each queued send has a completion of its own, which must not end the wait for input.
         let wanted = if waits { 1 + queued_sends } else { 1 };
         match self.io.submitter().submit_with_args_and_flags(wanted, &arguments, self.wait_flags) {
             Ok(_) => {}
@@ -451,6 +456,8 @@ impl Driver for Ring {
     }
 
     fn force_direct_reads(&mut self, is_forced: bool) {
+        // Only the change to forced polling has to cancel requests. After the opposite change, each poll is replaced by
+        // a receive when it completes.
         if std::mem::replace(&mut self.polls_all, is_forced) || !is_forced {
             return;
         }
@@ -494,6 +501,8 @@ impl Driver for Ring {
             state.is_leaving = true;
         }
         self.end_requests(slot);
+        // A receive that is still pending could take input from the new owner, and a send could interleave with its
+        // output.
         let is_over = |state: &SlotState| !state.is_armed && state.send.is_none();
         for _ in 0..RELEASE_TRIES_MAX {
             if self.slots.get(slot).is_none_or(is_over) || self.io.submit_and_wait(1).is_err() {
@@ -516,6 +525,7 @@ impl Driver for Ring {
         if let Some(at) = self.sent.iter().position(|sent| sent.slot == slot)
             && let Some(sent) = self.sent.remove(at)
         {
+            // The rest of the canceled send precedes all output that was added since.
             let mut unsent = sent.bytes.get(sent.done..).unwrap_or_default().to_vec();
             while connection.unsent() > connection.in_flight {
                 unsent.extend_from_slice(&connection.take_output());
@@ -541,6 +551,7 @@ impl Driver for Ring {
         if state.is_encrypted {
             return connection.write();
         }
+        // Two sends in flight could be reordered. The completion of this one schedules the remaining output.
         if state.send.is_some() {
             return Ok(0);
         }
@@ -565,6 +576,8 @@ impl Driver for Ring {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        // `wait` submits the queue in the same system call, unless the kernel has no minimum wait time or there are
+        // only a few sends (see `EARLY_SENDS_MAX`).
         let is_left_to_wait =
             self.queued_sends.is_some_and(|count| !(1..=EARLY_SENDS_MAX).contains(&count));
         if is_left_to_wait || self.io.submission().is_empty() {

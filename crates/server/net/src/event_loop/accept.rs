@@ -108,6 +108,8 @@ impl LoopState<'_> {
     /// Starts the TLS handshake of a new connection. An event loop gets the connection afterwards.
     fn start_handshake(&mut self, socket: Socket) -> io::Result<()> {
         let pending = self.handshakes.as_ref().map_or(0, HandshakePool::count);
+        // A voter is recognized only after its TLS handshake, so a full server still starts as many handshakes as it
+        // admits connections on probation. The order matters, because `is_full` counts a rejection.
         if pending >= self.probation_capacity() && self.is_full(pending) {
             // Best effort: the peer may be gone.
             let _ = socket.write(FULL.as_bytes());
@@ -142,6 +144,7 @@ impl LoopState<'_> {
             .min_by_key(|&home| load(home))
             .unwrap_or(0);
         self.next_home = (chosen + 1) % loops;
+        // The connection counts at once, so that a burst is spread out before any event loop has adopted its share.
         self.home.handles[chosen].connections.fetch_add(1, Ordering::Relaxed);
         chosen
     }
@@ -224,6 +227,8 @@ impl LoopState<'_> {
     }
 
     pub(super) fn allocate_slot(&mut self) -> usize {
+        // A vacant event loop gets no requests to recheck its clients, so this must precede the first wait of the new
+        // one.
         self.home.mailbox.set_vacant(false);
         self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);

@@ -20,6 +20,9 @@ pub(super) fn release(
     now: Millis,
 ) -> Release {
     let offset = connection.session.last_write;
+    // The fast path applies if reads need not wait and no reply is held yet: a held reply needs the full check, which
+    // detects a full sync during its wait. The output is then free if the client has not written since its last reply
+    // passed, or if the replica and the AOF already have its write.
     if end.is_none()
         && connection.held.is_none()
         && (offset == connection.passed || !node.must_hold(offset, now))
@@ -38,25 +41,32 @@ pub(super) fn release_now(connection: &mut Connection, node: &Node) -> Release {
 #[inline(never)]
 fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Millis) -> Release {
     let hold = hold_of(connection, node, end);
+    // Without a new write or a commit to wait for, the barrier is skipped. While the fsync is overdue it holds every
+    // offset, and would stop the replies to reads too.
     let has_passed = hold.tenure == 0 && hold.offset == connection.passed;
     match if has_passed { Release::Send } else { node.check_hold(hold, now) } {
         Release::Send => connection.passed = connection.session.last_write,
+        // A killed connection is freed at the end of this iteration, so it cannot wait.
         _ if connection.dead => return Release::Drop,
         Release::Wait => {
             connection.held = Some(hold);
             return Release::Wait;
         }
-        // A full sync has coincided with replies that were never held, and acknowledge no write.
+        // A full sync has started a new generation during this write phase. These replies were never held and
+        // acknowledge no write, so nothing in them depends on the discarded history, and they are sent.
         Release::Drop
             if hold.tenure == 0
                 && connection.held.is_none()
                 && connection.passed == connection.session.last_write => {}
-        // A blocked client has nothing to lose yet, and the end of its wait decides.
+        // The commit will never come, but no reply is at stake: none is buffered or due from another node, as for a
+        // client that is still blocked. The connection stays open, and the late reply is checked when the wait ends.
         Release::Drop
             if hold.tenure != 0
                 && connection.unsent() == 0
                 && !connection.closing
                 && !connection.is_pipelining() => {}
+        // The outcome of the commands is unknown. Any reply could be wrong, so the client gets a disconnect, as after a
+        // crash.
         Release::Drop => {
             if hold.tenure != 0 {
                 node.role().barrier().count_dropped();
@@ -66,7 +76,7 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
         }
     }
     connection.held = None;
-    // The reply of a blocked command is still to come.
+    // The tenure stays recorded while the client is blocked, because the reply of that command is still to come.
     if hold.tenure != 0 && connection.session.blocked.is_none() {
         connection.session.info.release_replies();
     }
@@ -77,20 +87,27 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
 fn hold_of(connection: &mut Connection, node: &Node, end: Option<&Hold>) -> Hold {
     let barrier = node.role().barrier();
     let tenure = connection.session.info.held_tenure();
+    // The output depends on the writes of other clients too if a command has accessed data on an elected primary, or if
+    // reads wait for the fsync. Otherwise it depends only on the client's own last write.
     let current = match end.filter(|_| tenure != 0 || barrier.orders_reads()) {
         Some(end) => {
             let was_stalled = std::mem::replace(&mut connection.is_stalled, true);
+            // A stalled connection has run nothing since its hold was taken, so that hold still covers its output.
+            // Taking the new end of the log at each check would hold it for as long as other clients write.
             let held = connection.held.filter(|held| was_stalled && held.tenure == tenure);
+            // If the commands have only read known shards, the last write to those shards suffices.
             let offset = || connection.session.info.held_offset().unwrap_or(end.offset);
             held.unwrap_or_else(|| Hold { offset: offset(), ..*end })
         }
         None => barrier.hold(connection.session.last_write),
     };
+    // Held output retains its first generation, so that offsets reused after a full sync cannot release it.
     Hold { tenure, generation: connection.held.unwrap_or(current).generation, ..current }
 }
 
 /// Makes the output also wait for the reply of a blocked command, which may have started before the tenure.
 pub(super) fn hold_late_reply(connection: &mut Connection, node: &Node, accesses_data: bool) {
+    // This makes `hold_of` take a new hold, because an earlier one may end before the data in the late reply.
     connection.is_stalled = false;
     if accesses_data {
         node.hold_replies(&connection.session.info);
@@ -112,10 +129,14 @@ impl LoopState<'_> {
     /// Returns `push` if it can be delivered now. A message may announce a write, so it waits for the end of the log.
     #[inline]
     pub(super) fn hold_push(&mut self, push: Push) -> Option<Push> {
+        // If the node has stopped holding messages, a new one still queues behind those that are held, to stay in
+        // order.
         let hold =
             self.node.hold_for_message().or_else(|| self.held_pushes.back().map(|last| last.0));
         let Some(hold) = hold else { return Some(push) };
-        // Sentinels need their messages most when nothing can be committed.
+        // The empty arms are the messages that are held. Hello messages are exempt, because sentinels need them most
+        // when nothing can be committed. An invalidation is held here only if its receiver's output cannot wait for the
+        // commit.
         match &push.via {
             Via::Subscription(_, name) if **name != *HELLO_CHANNEL.as_bytes() => {}
             Via::Monitor => {}
@@ -127,6 +148,9 @@ impl LoopState<'_> {
             self.held_pushes.push_back((hold, Held::Push(push)));
             return None;
         }
+        // The queue is full. The receivers are disconnected, because they would otherwise miss a message without
+        // noticing. A client that is no longer listed has been closed already, and must not be logged and counted
+        // again.
         for id in push.clients {
             if let Some(slot) =
                 self.slot_of(id).filter(|_| self.node.connections().clients().get(id).is_some())
@@ -174,6 +198,7 @@ impl LoopState<'_> {
                 Some((_, Held::Push(push))) => {
                     self.held_push_bytes -= held_bytes(&push);
                     if release == Release::Send {
+                        // With the highest message number, the push is never placed before an existing reply.
                         self.deliver(&push, u64::MAX);
                     }
                 }

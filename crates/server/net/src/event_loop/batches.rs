@@ -111,6 +111,7 @@ impl LoopState<'_> {
                         // Execute its requests first, then parse the connection again.
                         return false;
                     }
+                    // The input has ended, but the connection closes only after the replies to its forwarded requests.
                     if connection.is_pipelining() {
                         self.hold(slot, Suspension::Forwarding);
                         return true;
@@ -121,6 +122,7 @@ impl LoopState<'_> {
                 }
                 Err(error) => {
                     connection.fault = Some(error.message());
+                    // The error follows the replies to the requests in the batch, so `run_batch` sends it.
                     if self.window.holds(slot) {
                         return false;
                     }
@@ -149,6 +151,7 @@ impl LoopState<'_> {
 
     fn fail_protocol(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut() else { return };
+        // The error must follow the replies to the forwarded requests. Parsing finds it again once they have arrived.
         if connection.is_pipelining() {
             return self.hold(slot, Suspension::Forwarding);
         }
@@ -175,6 +178,7 @@ impl LoopState<'_> {
         let window = std::mem::take(&mut self.window);
         let executed =
             if self.worker.try_enter() { self.run_requests(&window, balance_max) } else { 0 };
+        // A spare thread has the connections now, and parses the rest of the batch again.
         if self.is_replaced {
             return;
         }
@@ -234,6 +238,7 @@ impl LoopState<'_> {
                 self.await_write(&batch.pending[batch.pending.len() - requests.len()..]);
                 return batch.pending.len();
             }
+            // Another thread waits for exclusive access, which it gets only once this one has left the global lock.
             if keyspace.global_lock.is_closed() {
                 self.worker.leave();
                 if !self.worker.try_enter() {
@@ -269,6 +274,7 @@ impl LoopState<'_> {
             connection.note_shortage(self.node, pending, bytes);
             self.hold(pending.slot, Suspension::Memory);
         } else if is_loading {
+            // The connection joins no retry list: `Message::Loaded` resumes it when its values are in memory.
             connection.hold = Suspension::Parked;
             connection.rewind();
         } else {
@@ -346,6 +352,8 @@ impl LoopState<'_> {
             }
         }
         let info = &connection.session.info;
+        // The connection closes after this reply if the command requires that (QUIT), if the client has been killed, or
+        // if a switchover is moving the client and this reply is a safe point to disconnect it.
         let close = matches!(outcome, Outcome::Close)
             || info.is_ending()
                 && (info.is_closing()

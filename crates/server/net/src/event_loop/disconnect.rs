@@ -42,6 +42,7 @@ impl LoopState<'_> {
         connection.ended = true;
         let wants_write = connection.interest.1;
         let hold = connection.hold;
+        // A blocked pop must not take an element for a client that is gone, but a running command is not canceled.
         if hold != Suspension::Executing {
             self.stop_waiting(slot);
         }
@@ -137,6 +138,8 @@ impl LoopState<'_> {
             connection.publish(self.node.connections().clients());
             let session = &connection.session;
             let last = session.info.last_interaction();
+            // `timeout` does not apply to a client that waits for the server, for messages, or that carries forwarded
+            // requests.
             let exempt = session.blocked.is_some()
                 || connection.held.is_some()
                 || connection.is_pipelining()
@@ -203,6 +206,7 @@ impl LoopState<'_> {
         }
         let session = &mut connection.session;
         match session.blocked.take() {
+            // If `abandon` fails, the wait was claimed earlier, and the holder of that claim removes the waiter.
             Some(Blocked::Keys(waiting)) if waiting.abandon() => {
                 self.node.connections().waiters().remove(&waiting);
             }
@@ -230,6 +234,7 @@ impl LoopState<'_> {
             if let Some(mut connection) = self.slots[slot].take() {
                 // Send as much of the remaining output as the socket accepts, if the reply barrier allows it.
                 let may_send = barrier::release_now(&mut connection, self.node) == Release::Send;
+                // A direct write would overtake the bytes that the driver is still sending.
                 if connection.in_flight == 0 && may_send {
                     let _ = connection.write();
                 }
@@ -255,6 +260,7 @@ impl LoopState<'_> {
     #[inline(never)]
     fn detach_each(&mut self) {
         for slot in std::mem::take(&mut self.detaching) {
+            // `Outcome::Detach` has suspended the connection without a wait. It leaves only if that is still its state.
             let wanted = self.slots[slot].as_ref().is_some_and(|connection| {
                 connection.hold == Suspension::Blocked
                     && connection.session.blocked.is_none()
@@ -267,6 +273,8 @@ impl LoopState<'_> {
             self.driver.release(slot, &mut connection);
             connection.limit_socket(None);
             // A handshake does not wait for the watermarks, but must not reveal uncommitted data.
+            // Output of the new owner could also overtake a send that a stalled thread still holds.
+            // holds.
             if connection.stalled_send.is_some()
                 || connection.session.info.held_tenure() != 0
                     && barrier::release_now(&mut connection, self.node) != Release::Send

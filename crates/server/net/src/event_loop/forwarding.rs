@@ -41,6 +41,8 @@ impl LoopState<'_> {
         let may_be_slow = may_be_slow(connection, pending);
         let Connection { forwarding: Some(state), session, input, .. } = connection else { return };
         let client = &mut Client { slot, state, session };
+        // `Some(true)` means sent to another node, `Some(false)` that it runs on this one, and `None` that it waits for
+        // the earlier replies. An unknown command waits too, so that its error stays in order.
         let is_sent = match pending.prepared.command {
             Some(command) => forwarder.pipeline(
                 node,
@@ -106,6 +108,7 @@ impl LoopState<'_> {
         else {
             return;
         };
+        // The flag applies to one request, so it survives only if that is parked and will run again.
         connection.session.runs_locally &= matches!(outcome, Outcome::Parked);
         let has_changed = pushes(connection) != before;
         if let Connection { forwarding: Some(state), session, input, output, .. } = connection
@@ -124,6 +127,8 @@ impl LoopState<'_> {
                     has_subscribed.then(|| batch.request(pending, input)),
                 );
             }
+            // The other nodes have yet to confirm the change. A client that had the reply earlier could miss their
+            // messages.
             if client.state.holds_output() {
                 client.state.held_output().extend(output.drain(reply_at.min(output.len())..));
             }
@@ -225,6 +230,7 @@ impl LoopState<'_> {
             Progress::Finished(forward, step) => return self.finish_job(slot, &forward, step),
             Progress::Close => connection.closing = true,
             Progress::Idle if connection.hold == Suspension::Forwarding => self.resume(slot),
+            // The write phase closes the connection now that no reply is outstanding.
             Progress::Idle if connection.closing || connection.ended => {}
             Progress::Idle | Progress::Waiting if has_output => {}
             Progress::Idle | Progress::Waiting => return,
@@ -257,6 +263,7 @@ impl LoopState<'_> {
         if forward.waiting.claim() {
             self.end_wait(slot, &forward.waiting, answer, Offset(0));
         }
+        // The output that was held during the job follows the job's reply.
         if let Some(connection) = self.slots[slot].as_mut() {
             connection.output.extend_from_slice(&held);
         }

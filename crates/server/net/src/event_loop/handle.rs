@@ -21,7 +21,10 @@ pub struct LoopHandle {
     /// Connections from other event loops.
     pub(super) arrivals: Mutex<Vec<Connection>>,
     pub(super) wake: OwnedFd,
+    /// Set with `Release` by [`LoopHandle::stop`], before its wake-up, and loaded with `Acquire` before each iteration.
     pub(super) stopping: AtomicBool,
+    /// The number of connections, including those on their way to the event loop. It only guides the choice of an event
+    /// loop for a new connection, so `Relaxed` suffices.
     pub(super) connections: AtomicUsize,
     pub(super) listening: Mutex<ListenerUpdate>,
 }

@@ -147,6 +147,7 @@ impl Shared {
     /// Advances a handshake.
     fn step(&self, number: u64) {
         let handshake = self.pending.lock().remove(&number);
+        // The handshake is missing if it has timed out since its event was reported.
         let Some(mut handshake) = handshake else { return };
         match handshake.socket.read(&mut handshake.early) {
             Err(error) => self.fail(&handshake, &base::reason(&error)),

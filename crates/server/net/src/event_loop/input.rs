@@ -30,6 +30,8 @@ impl LoopState<'_> {
             let Some(same) = self.slots[slot].as_mut() else { return };
             connection = same;
             if !is_admitted {
+                // These bytes have left the socket and cannot wait there. `admit_input` has made room for them, whereas
+                // `append_input` could grow the buffer by more.
                 connection.input.extend_from_slice(self.driver.bytes(buffer, len));
                 return self.after_read(slot, &Read::Some(len));
             }
@@ -55,6 +57,7 @@ impl LoopState<'_> {
         }
         // A second read before the requests have run would double the buffer. The driver reports the socket again.
         let is_early = connection.queued && connection.is_process_tight;
+        // A socket that has hung up is read regardless, because epoll reports a hang-up even with input disabled.
         if !gone && !connection.closing && (is_early || connection.is_input_throttled()) {
             return self.watch_input(slot);
         }

@@ -31,6 +31,8 @@ pub(super) fn is_served(connection: &Connection, node: &Node, now: Millis) -> bo
 /// Returns whether a connection is leaving, and is closed without a further reply.
 pub(super) fn has_expired(connection: &Connection, node: &Node, now: Millis) -> bool {
     let info = &connection.session.info;
+    // Closing is safe if the server owes the client nothing: no request waits or runs, and no reply is held or unsent.
+    // A client with watched keys is about to send its transaction.
     let is_idle = || {
         !awaits_reply(connection)
             && connection.held.is_none()

@@ -16,7 +16,8 @@ impl LoopState<'_> {
     /// Delivers all pending mailbox messages.
     pub(super) fn take_mail(&mut self) {
         let (first, messages) = self.home.mailbox.take_numbered();
-        // A connection arrives before its first message.
+        // A connection that moves here is passed on before its first message is sent. Taking the arrivals after the
+        // messages therefore finds every recipient; in the other order, such a message would be dropped.
         self.take_arrivals();
         for (number, message) in (first..).zip(messages) {
             let Some(message) = self.defer_message(message) else { continue };
@@ -115,6 +116,8 @@ impl LoopState<'_> {
         // The link of another node separates pushes from replies in both protocols.
         let is_resp3 =
             session.protocol == Protocol::Resp3 || session.info.has(ClientFlag::Forwarder);
+        // The client may have unsubscribed since the push was sent. In RESP2, only a subscribed connection that is the
+        // target of REDIRECT can distinguish an invalidation from a reply.
         let wanted = match &push.via {
             Via::Subscription(kind, name) => session.subscriptions.holds(*kind, name),
             Via::Monitor => session.monitors,
@@ -135,6 +138,8 @@ impl LoopState<'_> {
             return state.held_output().extend_from_slice(bytes);
         }
         match &mut self.reply_at {
+            // The invalidation was sent before the client's last command held its locks, so that reply is newer. After
+            // the reply, it would make the client discard a current value.
             Some((of, at))
                 if *of == slot
                     && number < connection.session.mail_mark

@@ -43,6 +43,8 @@ impl Balance {
 
 /// `holds_pushes` is set if the reply barrier holds Pub/Sub messages, which only this event loop can deliver.
 fn is_movable(connection: &Connection, holds_pushes: bool) -> bool {
+    // Nothing that stays in this event loop may refer to the connection: a wait list, the driver's send, the probation
+    // queue, a link to another node or a held message.
     connection.hold == Suspension::None
         && connection.input_demand.is_none()
         && connection.in_flight == 0
@@ -65,6 +67,7 @@ impl LoopState<'_> {
         self.balance.surplus = 0;
         if self.home.handles.len() > 1 && !self.node.settings().io_threads_always_active.get() {
             let order = self.report_usage();
+            // This event loop is no longer active, so all its connections leave, including the idle ones.
             if self.home.index >= self.balance.active {
                 self.balance.target = self.home.index % self.balance.active;
                 self.balance.surplus = self.by_id.len();
@@ -147,6 +150,7 @@ impl LoopState<'_> {
         let arrivals = std::mem::take(&mut *self.home.handle().arrivals.lock());
         for mut connection in arrivals {
             let slot = self.allocate_slot();
+            // The connection may bring input that the driver will not report again.
             connection.queued = true;
             self.ready.push(slot);
             if connection.dirty {

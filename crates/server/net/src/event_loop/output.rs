@@ -24,6 +24,8 @@ impl LoopState<'_> {
     /// that advances the barrier wakes the event loop.
     pub(super) fn write_all(&mut self) {
         self.node.flush_log();
+        // The end of the log and the time are taken after the commands have run, so they cover all that the replies
+        // reveal.
         let end = self.node.hold_for_reads();
         if !self.held_pushes.is_empty() {
             self.release_pushes();
@@ -51,6 +53,7 @@ impl LoopState<'_> {
                 continue;
             }
             let is_corked = connection.cork_last_reply();
+            // New output must not overtake the send that a stalled thread still holds.
             let result = if connection.unsent() == 0 || connection.stalled_send.is_some() {
                 Ok(0)
             } else {
@@ -75,6 +78,8 @@ impl LoopState<'_> {
                 self.kill(slot);
                 continue;
             }
+            // A suspended connection whose input has ended is not parsed again, so it is closed here once it has
+            // nothing left to send or to run.
             if hold == Suspension::Writing {
                 self.resume(slot);
             } else if may_be_over && hold != Suspension::None && !self.is_left_to_run(slot) {

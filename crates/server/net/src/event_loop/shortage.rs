@@ -82,6 +82,7 @@ impl Connection {
         let number = self.session.info.commands() + queued as u64;
         let len = pending.end - self.consumed;
         let demand = match &self.deferred {
+            // The same request has been deferred again, so it continues its earlier demand.
             Some(last) if last.number == number && last.len == len => last.demand.repeated(bytes),
             _ => Demand::for_request(bytes, self.received_bytes(pending, len)),
         };
@@ -208,6 +209,7 @@ impl LoopState<'_> {
     fn poll_input(&mut self, slot: usize) -> bool {
         let Some(connection) = self.slots[slot].as_deref_mut() else { return false };
         let Some(demand) = connection.input_demand.take() else { return false };
+        // The demand simply ends if the buffer no longer has to grow, or if no more input will be read.
         if let Some(capacity) = connection.needed_capacity()
             && !connection.ends()
             && !connection.ended
@@ -242,6 +244,8 @@ impl LoopState<'_> {
     fn refuse_input(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_deref_mut() else { return };
         match connection.hold {
+            // All earlier requests have run, so the incomplete one is the next to get a reply, and can be refused in
+            // order.
             Suspension::None
                 if !connection.queued
                     && connection.consumed == connection.parsed

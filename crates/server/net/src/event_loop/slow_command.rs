@@ -79,6 +79,8 @@ impl LoopState<'_> {
             return None;
         }
         let run = self.execute_run(&mut connection, batch, at);
+        // Unless a spare thread has taken over, the event loop continues here. Otherwise this thread only has to return
+        // the connection, and must not use the other state of the event loop.
         let Some(stall) = ticket.ok().and_then(|ticket| self.end_operation(ticket)) else {
             self.slots[slot] = Some(connection);
             return Some(run);
@@ -156,6 +158,7 @@ impl LoopState<'_> {
         let threads = self.threads;
         let is_due = persist::is_snapshot_due(self.node);
         let ticket = is_due.then(|| self.begin_operation(Operation::Snapshot));
+        // No thread could take over during the wait. The snapshot is still due in the next round of housekeeping.
         if ticket == Some(Err(Unmonitored::AllSparesBusy)) {
             return;
         }
@@ -173,6 +176,8 @@ impl LoopState<'_> {
         self.ready.retain(|&ready| ready != slot);
         self.dirty.retain(|&dirty| dirty != slot);
         for other in 0..self.slots.len() {
+            // The replaced thread has the batch, so requests that were parsed into it but have not run are parsed
+            // again.
             if let Some(connection) = &mut self.slots[other]
                 && connection.hold == Suspension::None
                 && (connection.parsed > connection.consumed || connection.fault.is_some())
@@ -189,6 +194,7 @@ impl LoopState<'_> {
         let FinishedCommand { slot, mut connection, outcome, forward, is_deferred } = command;
         connection.rewind();
         connection.input_demand = None;
+        // The lists of the event loop no longer contain the slot, so the flags that stand for them are cleared.
         connection.queued = false;
         connection.dirty = false;
         connection.session.info.touch(self.now);
@@ -233,6 +239,7 @@ impl LoopState<'_> {
             return;
         };
         mail.push_bytes += size_of::<Message>() + push.resp3.len();
+        // Beyond the limit the push is dropped, and `finish_command` closes the connection.
         if mail.push_bytes <= DEFERRED_BYTES_MAX {
             mail.messages.push(Message::Push(Push { clients: vec![mail.client], ..push.clone() }));
         }

@@ -185,6 +185,7 @@ pub(super) fn run(home: EventLoop, node: &Arc<Node>) -> io::Result<()> {
 /// Records that the driver of `connection` was replaced in the stall `number`.
 fn leave_driver(connection: &mut Connection, number: NonZeroU64) {
     connection.needs_shutdown = true;
+    // With TLS, the bytes in flight are in the connection's own TLS layer, and move with it.
     if connection.in_flight > 0 && !connection.socket.is_encrypted() {
         connection.stalled_send.get_or_insert(number);
     }
@@ -254,6 +255,8 @@ impl LoopThreads {
             }
             let mut interval = None;
             if state.spares.front().is_some_and(|first| first.id() == own) {
+                // If another operation has started since the last check, the event loop is making progress, and the
+                // time restarts.
                 let is_unchanged = seen.replace(state.operations) == Some(state.operations);
                 if !is_unchanged {
                     slept = Duration::ZERO;
@@ -262,6 +265,8 @@ impl LoopThreads {
                 {
                     return state.current;
                 }
+                // The thread checks often after a recent command, rarely while there are only AOF writes, and otherwise
+                // sleeps until `begin_operation` wakes it.
                 state.command_checks = state.command_checks.saturating_sub(1);
                 if state.command_checks > 0 {
                     interval = Some(COMMAND_CHECK_INTERVAL);
@@ -299,6 +304,7 @@ impl LoopThreads {
             };
             let mut running =
                 LoopState::new(self, worker.map_or_else(|| self.new_worker(), Ok)?, driver);
+            // The operation may have ended while the driver was opened, so `take_over` checks it again under the lock.
             if running.take_over(stall) {
                 return Ok(Some(running));
             }
@@ -319,6 +325,8 @@ impl<'n> LoopState<'n> {
     #[inline(never)]
     pub(super) fn append_log(&mut self) -> ControlFlow<()> {
         let end = self.node.role().log().end();
+        // An inline write pays off only if the log has grown and replies may be waiting for it. It is made only while a
+        // spare thread could take over; otherwise the AOF thread writes.
         if std::mem::replace(&mut self.seen_log_end, end) != end
             && !self.dirty.is_empty()
             // A send in progress would wait for the disk, which can stall indefinitely.
@@ -348,6 +356,8 @@ impl<'n> LoopState<'n> {
             state.spares.extend(spare);
             state.is_spare_parked = true;
         }
+        // With a detached slow command, the caller can wait for its thread to become a spare again. Otherwise none may
+        // ever come, so the caller must proceed without one.
         if state.spares.is_empty() && self.node.connections().loops().slow_commands().any_detached()
         {
             return Err(Unmonitored::AllSparesBusy);
@@ -360,6 +370,7 @@ impl<'n> LoopState<'n> {
         state.current = Some(ticket);
         state.handover.swap_with(self);
         let mut wakes_spare = take(&mut state.is_spare_parked);
+        // A spare thread that sleeps for the long interval is woken too, so that it changes to the short one.
         if operation != Operation::AofWrite {
             wakes_spare |= std::mem::replace(&mut state.command_checks, COMMAND_CHECKS) == 0;
         }
@@ -374,6 +385,8 @@ impl<'n> LoopState<'n> {
     /// Takes the connections back. If a spare thread has them, returns `ticket` for [`LoopState::end_stall`] instead.
     pub(super) fn end_operation(&mut self, ticket: Ticket) -> Option<Ticket> {
         let mut state = self.threads.state.lock();
+        // This thread and `take_over` both try to clear `current` under the lock, and the one that does gets the
+        // connections.
         if state.current.take_if(|current| current.number == ticket.number).is_none() {
             return Some(ticket);
         }
@@ -389,6 +402,7 @@ impl<'n> LoopState<'n> {
             return false;
         }
         state.spares.pop_front();
+        // The next spare thread sleeps without a timeout, so the next operation has to wake it.
         state.is_spare_parked = true;
         state.handover.swap_with(self);
         if stall.operation != Operation::AofWrite {
@@ -425,6 +439,7 @@ impl<'n> LoopState<'n> {
     pub(super) fn take_ended_stalls(&mut self) {
         let ended = take(&mut self.threads.state.lock().ended_stalls);
         for EndedStall { number, command, sends } in ended {
+            // The connection returns to its slot first, because one of the sends may be its own.
             if let Some(mut command) = command {
                 leave_driver(&mut command.connection, number);
                 self.finish_command(command);

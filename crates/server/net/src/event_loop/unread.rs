@@ -44,6 +44,7 @@ impl LoopState<'_> {
     pub(super) fn update_unread(&mut self, slot: usize) {
         let Some(connection) = self.slots[slot].as_mut().filter(|one| !one.dead) else { return };
         let is_limited = self.node.active_gates() & LIMITED != 0;
+        // A large input buffer is normally retained for the next request, but not if memory is short.
         if connection.input.is_empty()
             && connection.has_much_input()
             && !self.node.has_ample_room(connection.input.capacity())

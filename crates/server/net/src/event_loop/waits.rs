@@ -184,6 +184,8 @@ impl LoopState<'_> {
         let mut again = std::mem::take(&mut self.waits.parked);
         if self.now >= self.waits.retry_at && !self.waits.postponed.is_empty() {
             again.append(&mut self.waits.postponed);
+            // Each of these can postpone requests for a long time, so retrying in every iteration would waste CPU time.
+            // If none applies, the cause is probably over, and the next retry is not delayed.
             let is_pausing = self.node.is_paused(self.now)
                 || self.node.active_gates() & engine::gates::RESUBSCRIBING != 0
                 || self.node.role().is_replica()
@@ -309,6 +311,7 @@ impl LoopState<'_> {
         let Some(connection) = self.slots[slot].as_mut() else { return };
         let session = &mut connection.session;
         match session.blocked.take() {
+            // An answer to any other wait than the current one is outdated, and is ignored.
             Some(Blocked::Keys(own)) if Arc::ptr_eq(&own, waiting) => {}
             other => {
                 session.blocked = other;
@@ -342,6 +345,7 @@ impl LoopState<'_> {
                 line(text)
             }
         };
+        // The command has written on the thread that served it. The reply barrier and WAIT must cover that write too.
         if tag > session.last_write {
             session.note_write(tag, self.node.role().barrier().generation());
         }

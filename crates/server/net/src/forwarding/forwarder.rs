@@ -176,7 +176,8 @@ impl Forwarder {
         let own =
             client.state.own_links.iter().copied().find(|at| self.link(*at).is_some_and(is_like));
         if let Some((at, link)) = own.and_then(|at| Some((at, self.link(at)?))) {
-            // Subscriptions do not depend on the profile.
+            // The client's own link is replaced only if it is outdated and idle, because closing it would lose the
+            // replies in progress. A mirror is never outdated here, because subscriptions do not depend on the profile.
             if kind == LinkKind::Mirror
                 || !link.is_idle()
                 || link.profile == profile && !link.is_retired
@@ -223,6 +224,7 @@ impl Forwarder {
         let Some(pooled) = self.pool.get_mut(&link.address) else { return };
         let count = pooled.len();
         pooled.retain(|other| *other != at);
+        // Clients cache the indexes of shared links. The new epoch makes them drop those before this index is reused.
         self.epoch += u64::from(link.kind == LinkKind::Shared && pooled.len() < count);
         if pooled.is_empty() {
             self.pool.remove(&link.address);
@@ -260,6 +262,8 @@ impl Forwarder {
                 self.mark_dirty(at);
                 continue;
             }
+            // The client retains a link that has state or work for it: watched keys, outstanding replies, or tracked
+            // keys.
             if link.is_watching
                 || !link.is_idle()
                 || link.tracks() && client.session.info.tracks(flag::ON)
@@ -267,6 +271,7 @@ impl Forwarder {
                 continue;
             }
             let pooled = self.pool.get(&link.address).map_or(0, Vec::len);
+            // A link that has tracked keys cannot be pooled, because its next owner would receive their invalidations.
             if link.tracks() || link.is_retired || pooled > IDLE_MAX {
                 self.close_own(node, client, at);
             } else {
@@ -305,6 +310,7 @@ pub(super) fn forget_link(node: &Node, client: &mut Client<'_>, at: usize, link:
     if let Some(job) = state.job.as_mut().filter(|_| link.kind == LinkKind::Poll) {
         job.attempts.has_gap = true;
     }
+    // The other node has forgotten which keys the client caches, so no invalidation for them would arrive.
     if link.tracks() && link.access().is_some() {
         invalidate(node, client, None);
     }

@@ -110,6 +110,7 @@ impl Forwarder {
         phase: Phase,
     ) -> Turn {
         match phase {
+            // A poll ends at its deadline, if a change may have been missed, or if a node has reported one.
             Phase::Polling(mut forward, at)
                 if self.now >= at || attempts.has_gap || !client.state.turns.is_empty() =>
             {

@@ -177,6 +177,7 @@ impl Link {
             self.write_command("ASKING", Expected::Ignored);
         }
         if let Shape::Transaction { is_watched, selects, .. } = call.route.shape {
+            // EXEC ends the watch. After a SELECT in the transaction, the link no longer matches its profile.
             self.is_watching &= !is_watched;
             self.is_retired |= selects;
             if !access.is_forwarder {

@@ -61,6 +61,8 @@ impl Task {
     fn run(mut self, node: &Node, staging: &OnceCell<StagingNode>) {
         let step = self.forward.combine(node, staging, self.replies);
         let client = Arc::clone(&self.forward.waiting.client);
+        // The result is sent before the message, or the event loop could check too early and never be woken again.
+        // Sending fails only if the job has been dropped.
         if self.result.send((self.forward, step)).is_ok() {
             node.connections().loops().send(&client, Message::Merged(client.id));
         }

@@ -109,6 +109,7 @@ impl Profile {
             user == acl::DEFAULT
                 && login.is_some_and(|login| password.is_empty() || password == login.password)
         };
+        // The client's login is skipped if the node's login is the same, or if it would expose a password in plaintext.
         if let Some((user, password)) = self.identity.credentials()
             && !is_logged_in(user, password)
             && (self.may_send_password || password.is_empty())
@@ -163,6 +164,7 @@ pub(super) fn evaluate<'a>(
     };
     let has_succeeded = |step: Step| steps.contains(&step) && error(step).is_none();
     let is_client_login = has_succeeded(Step::ClientLogin);
+    // A rejected login of this node does no harm if the client's login has replaced it, or if none is required.
     let login_error = error(Step::NodeLogin)
         .filter(|text| !is_client_login && !resp::is_no_password_error(text.as_bytes()));
     match login_error.or_else(|| error(Step::State)) {

@@ -118,6 +118,8 @@ impl Forwarder {
         for at in 0..self.links.len() {
             let Some(link) = self.link(at) else { continue };
             let is_unresponsive = self.now.since(link.active_at) >= REPLY_TIMEOUT;
+            // A missing reply alone is no failure, because a call may block indefinitely: the node must also be failing
+            // or replaced. A retired link is closed here too, once it has no calls to fail.
             if is_unresponsive && !current.contains(&link.address)
                 || link.is_retired && link.is_idle()
             {
@@ -229,6 +231,7 @@ impl Forwarder {
         if link.stream.input().is_empty() {
             link.uncounted = None;
         }
+        // A read error is returned last, so that the replies that arrived before it still complete their calls.
         Ok(read.map(drop)?)
     }
 
@@ -263,6 +266,7 @@ impl Forwarder {
                     self.touch(client.slot, client.state);
                 }
                 Some(client) => link.write_request(ticket, &client.state.window),
+                // The call was abandoned, and its transaction may remain open on the other node.
                 None => link.is_retired = true,
             },
             Some(Expected::Ignored) => {}
@@ -340,10 +344,13 @@ impl Forwarder {
         if call.route.shape == Shape::Watch && error.is_none() {
             let watch =
                 Watch::On { link: at, asks: call.redirection.as_ref().is_some_and(|to| to.asks) };
+            // EXEC runs on one link, and cannot check the keys that are watched on another, so a second link aborts it.
             state.watch =
                 if [Watch::None, watch].contains(&state.watch) { watch } else { Watch::Lost };
             link.is_watching = true;
         }
+        // One position covers all of a client's consecutive writes on the link. The client waits for it like for a
+        // reply, so that a later WAIT has the offset.
         if call.route.writes && link.writers.last().is_none_or(|last| last.serial != ticket.serial)
         {
             if link.position_query().is_some() {
@@ -515,6 +522,8 @@ impl Forwarder {
             let may_have_run = is_sent && call.route.writes;
             let error = Reply::link_failure(&link.address, cause, may_have_run);
             call.losses += u8::from(is_sent);
+            // A write that was sent is never repeated, because it could be applied twice. Reads and unsent calls can
+            // be.
             if may_have_run {
                 client.state.window.fail(ticket.call, CallState::Done, &error);
             } else if is_final || call.losses > LOSSES_MAX {

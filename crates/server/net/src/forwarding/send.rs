@@ -63,6 +63,8 @@ impl Forwarder {
     ) -> Option<bool> {
         let is_idle = client.state.window.is_idle();
         let state = &*client.state;
+        // A request joins the calls in progress only if their links are still the right ones. On a new link, it could
+        // overtake them.
         if !(is_idle
             || state.window.has_capacity(self.iteration)
                 && state.is_current(client.session, self.epoch))
@@ -245,6 +247,8 @@ impl Forwarder {
             };
             call.redirection = Some(Box::new(Redirection { address: None, asks }));
             let profile = client.state.profile(node, client.session, self.epoch);
+            // The transaction must run on the link that watches its keys. That is wrong if the client's state has
+            // changed, or if the slot now belongs to another node.
             let is_usable = |watching: &Link| {
                 watching.profile == *profile
                     && (asks || Some(&watching.address) == address.as_ref())
@@ -257,6 +261,7 @@ impl Forwarder {
         }
         let address = address.ok_or(NoLink::NoNode)?;
         let tracks = client.state.profile(node, client.session, self.epoch).tracking.is_some();
+        // Tracking and SELECT leave state on the link, which must not affect other clients.
         if kind == LinkKind::Shared
             && (tracks || matches!(shape, Shape::Transaction { selects: true, .. }))
         {

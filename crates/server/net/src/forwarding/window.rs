@@ -138,6 +138,7 @@ impl Window {
     /// Returns whether another request may start in `iteration`. A primary's replies are delivered all at once.
     #[inline]
     pub(super) fn has_capacity(&self, iteration: u64) -> bool {
+        // A new request would overtake a refused call, and must not run after a call that closes the connection.
         self.calls.len() < self.calls_max.unwrap_or(CALLS_FIRST)
             && self.requests.len() + self.replies.len() + self.local.len() < BYTES_MAX
             && self.refused == 0
@@ -213,6 +214,7 @@ impl Window {
             return self.fail(index, CallState::Failed, error);
         }
         self.hops += 1;
+        // Without a new address the node needs time to recover, and many hops mean that nodes redirect to each other.
         if to.address.is_none() || self.hops > HOPS_MAX * self.calls.len() {
             self.retry_at = now + retry_delay(elapsed);
         }
@@ -263,6 +265,8 @@ impl Window {
         }
         let has_reply = |call: &Call| matches!(call.state, CallState::Failed | CallState::Done);
         self.ready += self.calls[self.ready..].iter().take_while(|call| has_reply(call)).count();
+        // Delivery ends with the fatal call, if all before it have a reply. Otherwise it stops before the first group
+        // that is incomplete, so that the replies of one iteration go out in one write.
         let fatal = self.fatal.filter(|index| *index < self.ready);
         let next = self.calls.get(self.ready);
         let end =

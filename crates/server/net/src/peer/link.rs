@@ -130,6 +130,7 @@ impl PeerLink {
             State::Dialing(dialer, step) => match dialer.advance(step, ready)? {
                 Progress::Pending => return Ok(false),
                 Progress::Next(next) => {
+                    // The next step has a new descriptor, and closing the old one removes it from epoll.
                     (*step, self.registered) = (next, None);
                     return Ok(false);
                 }

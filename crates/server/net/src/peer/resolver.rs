@@ -107,6 +107,8 @@ impl Resolver {
         loop {
             let mut state = self.state.lock();
             let Some(host) = state.queue.pop_front() else {
+                // The count drops under the same lock that found the queue empty, so `enqueue` never relies on an
+                // exiting thread.
                 state.threads -= 1;
                 return;
             };
@@ -130,6 +132,7 @@ impl Resolver {
 
 impl Request {
     fn finish(&self, result: Result<Vec<SocketAddr>, String>) {
+        // The result is set before the wake-up, so that the woken thread finds it. Each request is finished only once.
         let _only_here = self.result.set(result);
         (self.wake)();
     }
