@@ -126,6 +126,8 @@ fn begin(node: &Node, exclusive: &Exclusive<'_>, opens: bool) -> Result<(), Rewr
         return Err(RewriteRefusal::NotNow);
     };
     if opens {
+        // This takes effect before the exclusive access ends. The request alone could reach the writer too late, after
+        // later writes have gone into the old incremental file.
         writer.roll_at(point.offset);
     }
     let number = node.persistence().append_only().begin_rewrite(opens);
@@ -150,6 +152,7 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
     if status.is_rewriting() {
         return false;
     }
+    // A scheduled rewrite ignores the backoff after failures, which limits only the rewrites for growth.
     if status.scheduled.is_some_and(|at| at <= now) {
         return true;
     }
@@ -167,6 +170,8 @@ pub(crate) fn is_due(node: &Node, now: Millis) -> bool {
 /// Stops reads from waiting for the AOF while the disk is stalled, which can last indefinitely. Called every 100 ms.
 pub(crate) fn unblock_reads(node: &Node, now: Millis) {
     let stalls = || node.persistence().disk_health().busy_for(now) > STALL;
+    // The writer restores the ordering of reads when its stall ends. If that happens just before the flag is cleared
+    // here, it would stay cleared, so the stall is checked again afterwards.
     if !stalls() || !node.role().barrier().set_orders_reads(false) {
         return;
     }

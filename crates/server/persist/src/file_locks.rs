@@ -44,6 +44,8 @@ pub fn take(path: &Path) -> io::Result<Option<File>> {
         if !lock(&file) {
             return Ok(None);
         }
+        // The previous holder may have replaced the file since it was opened. A lock on the old file excludes no
+        // server.
         let inode = |status: fs::Metadata| (status.dev(), status.ino());
         let is_there = fs::metadata(path).map(inode).ok() == file.metadata().map(inode).ok();
         taken = Some(file);

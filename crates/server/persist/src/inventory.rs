@@ -194,11 +194,15 @@ pub fn origin(settings: &Settings, disk: &Arc<dyn Disk>) -> io::Result<Origin> {
     let is_copy = !status.id.matches(note.id);
     let is_unique = status.id.is_unique() && note.id.is_unique();
     let may_be_copy = is_copy || !is_unique && status.changed != status.written;
+    // In the original directory, a snapshot is recognized by its ID and time, and in a copy by its contents. If it is
+    // unknown which of the two this is, either match counts.
     let is_same = |known: &Fingerprint| {
         may_be_copy && known.bytes == fingerprint.bytes
             || !is_copy && known.state.matches(fingerprint.state)
     };
     let manifest = append_only::directory(settings, disk).manifest_metadata().map(State::of);
+    // An unknown snapshot counts as restored unless the manifest has been replaced too. In a copy, the manifest has a
+    // new ID in any case, and cannot be compared.
     let has_same_aof = is_copy
         || manifest.is_none_or(|found| note.manifest.is_some_and(|known| known.matches(found)));
     Ok(if note.snapshots.iter().any(is_same) {

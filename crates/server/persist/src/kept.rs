@@ -74,6 +74,7 @@ impl WriterGuard {
                 state.progressed_at = Some(clock::monotonic());
                 return Ok(WriterGuard(Arc::clone(node)));
             };
+            // Unless the writer hangs, another thread has just acquired the right, and the wait starts again.
             if is_overdue(node, at) {
                 return Err(stalled());
             }

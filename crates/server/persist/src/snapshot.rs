@@ -226,6 +226,7 @@ impl SnapshotPoint {
         let directory = PathBuf::from(node.settings().dir.string());
         thread::scope(|scope| {
             let spool = &self.records.spool;
+            // The scope joins the spill thread, so that must be stopped on every way out, including a panic.
             let _closing = spool.closing();
             let body = || spool.spill(&**node.persistence().disk(), &directory);
             let spawned = base::thread::spawn_scoped(scope, "spill", OnPanic::ExitThread, body);
@@ -347,6 +348,7 @@ impl<W: io::Write> Sink<'_, W> {
     /// Writes the rest of a record. A record with missing members invalidates the snapshot.
     fn end_record(&mut self, record: &dyn Record) -> io::Result<()> {
         self.write_fragments(record)?;
+        // After an overflow or an abort, members are expected to be missing, and the snapshot fails for that reason.
         let is_void = self.cut.records.spool.has_overflowed() || self.cut.scan.is_aborted();
         if is_void || record.is_complete() {
             return Ok(());

@@ -55,7 +55,8 @@ pub(super) struct Handle {
     /// The offset at which the current incremental file ends, or [`UNSET`]. It is set under exclusive access to the
     /// keyspace, so a thread that sees later log bytes also sees this value.
     rolls_at: AtomicU64,
-    /// The offset up to which a sync has been requested since the thread last checked, or 0.
+    /// The offset up to which a sync has been requested since the thread last checked, or 0. It is raised before the
+    /// wake-up, and the thread checks it again before it sleeps, because a sync may have consumed that wake-up.
     awaited: AtomicU64,
 }
 

@@ -142,6 +142,8 @@ impl OpenIncrement {
             // Read the end first, so that the history is at least as new as the bytes before that end.
             let end = node.role().log().end();
             let history = self.history(node).ok_or(FillError::Lost)?;
+            // If the replication ID has changed ahead of the reader, the bytes up to that offset belong to the previous
+            // ID.
             let (replid, until) = match history.second_offset {
                 Some(at) if at > position => (history.replid2, at),
                 _ => (history.replid, end),
@@ -150,6 +152,8 @@ impl OpenIncrement {
             if target == position {
                 return Ok(false);
             }
+            // `record_position` writes nothing for an unchanged replication ID, but a file that the manifest does not
+            // list yet, and any file in lossless mode, must still start with a position.
             if self.is_fresh
                 && self.recorded_replid == Some(replid)
                 && (self.listing == Listing::Pending || node.settings().lossless.get())
@@ -159,6 +163,8 @@ impl OpenIncrement {
             }
             self.record_position(replid, position).map_err(FillError::Disk)?;
             self.is_fresh = false;
+            // A checksum precedes the batch if the offset has to be recorded again, or if the batch would extend a
+            // partly durable range into another page. After a power failure, that range could not be verified.
             if self.has_diverged
                 || self.appender.needs_checksum_before(target - position + TIME_BYTES_MAX)
             {
@@ -231,6 +237,7 @@ impl OpenIncrement {
             self.appender.write(&request)?;
             self.select = None;
         }
+        // The bytes so far get their checksum under the old ID, because `begin` would leave them without one.
         if let Some(recorded_replid) = self.recorded_replid {
             self.appender.seal((recorded_replid, position))?;
         }
@@ -280,6 +287,7 @@ impl OpenIncrement {
     ) -> io::Result<()> {
         self.appender.finish_sync(result)?;
         self.offsets.record_sync(offset);
+        // Writes made during the sync are not covered by it, and are at most as old as its start.
         self.unsynced_since = (self.target != offset).then_some(began);
         Ok(())
     }
@@ -287,6 +295,9 @@ impl OpenIncrement {
     /// Writes the checksum that precedes a sync, but never in the middle of a batch.
     fn seal_if_due(&mut self, needs_checksum: bool) -> io::Result<()> {
         let now = base::clock::monotonic();
+        // A checksum is due if the caller needs all synced bytes to be verifiable, if the last one is old, if the bytes
+        // since then span pages that could reach the disk out of order, or if the offset can no longer be derived from
+        // it.
         let due = needs_checksum && self.offsets.synced() != self.offsets.written()
             || now.since(self.checksummed_at) >= CHECKSUM_AGE
             || self.appender.needs_checksum()

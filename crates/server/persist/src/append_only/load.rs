@@ -64,6 +64,7 @@ impl ScannedAof {
     fn with_unlisted_file(&self, directory: &Directory) -> Result<Option<Manifest>, AofError> {
         let is_whole = |scan: &ScanResult| scan.damage.is_none() && scan.newer_at.is_none();
         let ends_cleanly = self.surveys.last().and_then(Option::as_ref).is_some_and(is_whole);
+        // Only an intact last file with a known end position can prove that the next file continues it without a gap.
         if !ends_cleanly || self.place.is_none() || self.manifest.increments.is_empty() {
             return Ok(None);
         }
@@ -396,6 +397,8 @@ impl<'n> AofLoader<'n> {
                 return Ok(offset);
             }
             let (_, written_s) = self.directory.look(piece)?;
+            // The scan has not checked the timestamps of the commands after a snapshot, so the file's own time is the
+            // limit.
             if let Some(until) = self.until.filter(|&until| until < written_s) {
                 let file = piece.name.clone();
                 let from = written_s;
@@ -414,6 +417,8 @@ impl<'n> AofLoader<'n> {
             };
         };
         if let Some(damage) = &survey.damage {
+            // Only the last file may be torn. Truncating an earlier one would drop writes from the middle of the
+            // history.
             check_corruption(node, piece, damage, survey.is_torn && is_last)?;
         }
         let valid_len = survey.newer_at.unwrap_or(survey.valid_until);

@@ -45,6 +45,7 @@ impl BaseFileJob {
             self.run();
         };
         if let Err(error) = thread::spawn("aof-rewrite", OnPanic::ExitProcess, body) {
+            // The closure was dropped with its snapshot point, but the scan must still be unregistered from the shards.
             scan.abort();
             node.data().keyspace().run_scan(&scan, |_| false);
             handle.send(Request::Rewritten(number, Err(error.into())));

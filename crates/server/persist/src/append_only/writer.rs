@@ -282,6 +282,7 @@ impl Writer {
             let now = self.begin_step();
             self.watch_files(now);
             self.watch_space(now);
+            // The steps above can park, and so consume the wake-up of a request that has arrived since `take_requests`.
             if self.handle.is_idle() {
                 self = self.sleep(now);
             }
@@ -384,6 +385,7 @@ impl Writer {
         self.retry_at = None;
         self.write_all();
         let refusal = self.shared().status().error.clone().map(WriterError::Refusing);
+        // While writes are refused, the files lack a part of the log, so a successful sync would prove nothing.
         refusal.map_or_else(|| Ok(self.sync()?), Err)
     }
 
@@ -391,6 +393,8 @@ impl Writer {
     fn write_all(&mut self) {
         let end = self.node.role().log().end();
         let is_behind = |open: &OpenIncrement| open.reader.position() < end;
+        // `write` stops at the snapshot point of a rewrite, where the rest of the log needs the next file. The end is
+        // fixed in advance, so that new writes cannot keep this loop running.
         while (self.write(base::clock::monotonic()) || self.roll_now())
             && self.open.as_ref().is_some_and(is_behind)
         {}
@@ -443,6 +447,7 @@ impl Writer {
                 }
             }
         }
+        // With `always`, replies wait for the sync, which publishes the progress.
         if wrote && self.policy() != AppendFsync::Always {
             self.publish();
         }
@@ -466,11 +471,13 @@ impl Writer {
         if open.reader.releases_backpressure() {
             self.node.connections().loops().wake();
         }
+        // A chunk can end within a command, so the offset advances only with the last chunk of a batch.
         if open.piece_ends {
             open.offsets.record_write(open.target);
             *wrote = true;
         }
         self.retry_at = None;
+        // A write to a temporary file does not end the refusal, because a restart would not load that file.
         if open.is_listed() && self.node.persistence().append_only().refuses() {
             tracing::warn!("The AOF is writable again; accepting writes");
             self.node.set_append_error(None);
@@ -563,6 +570,8 @@ impl Writer {
         let latest = now + SLEEP;
         let Some(open) = &self.open else { return Some(latest) };
         let next_write = self.wrote_at + REPLICA_WRITE_INTERVAL;
+        // After a failed write, and on a replica that collects a small part of the stream, the writer sleeps for a
+        // fixed time. Only `may_sleep` makes new log data wake it, and it fails if such data has already arrived.
         let write_at = if let Some(at) = self.retry_at {
             at
         } else if log.mode() == Mode::Proxy

@@ -133,6 +133,7 @@ impl FragmentedRecord {
 impl Record for FragmentedRecord {
     fn push(&self, fragment: Fragment<'_>) {
         let mut parts = self.parts.lock();
+        // After an overflow the snapshot fails, so further fragments would only use memory.
         if !self.records.spool.has_overflowed() {
             self.records.spool.hold(parts.push(fragment, self.outline));
         }
@@ -167,6 +168,7 @@ impl Record for FragmentedRecord {
         let written = write_all();
         *self.records.compressor.lock() = compressor;
         let bytes = head.len() + body.len() + expiries.len();
+        // The buffers are freed before their size is subtracted, or they would count as used memory.
         drop((head, body, expiries));
         self.records.spool.release(bytes);
         written

@@ -36,6 +36,8 @@ impl Pace {
             }
             let now = clock::monotonic();
             let is_overdue = now > *self.lagging_since.get_or_insert(now) + WAIT_MAX;
+            // While memory is tight, the wait has no timeout, because overtaking could exhaust the memory of the
+            // process.
             if scan.is_aborted() || is_overdue && !is_tight {
                 return true;
             }

@@ -156,6 +156,7 @@ fn run_save(
         // The file was not created, but the scan must still be unregistered from the shards.
         point.discard(node);
     }
+    // Only a background save that was not interrupted counts as failed, which may cause writes to be refused.
     node.finish_save(match &result {
         Ok(()) => SaveOutcome::Saved(changes),
         Err(error)

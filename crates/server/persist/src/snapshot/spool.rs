@@ -70,6 +70,8 @@ struct State {
 pub(super) struct Spool {
     limits: Limits,
     state: Mutex<State>,
+    /// The size of the chunks in memory. It changes only under the `state` lock, and is atomic so that thresholds can
+    /// be checked without that lock.
     memory_bytes: AtomicUsize,
     /// The size of pending records that are stored outside the spool.
     held_bytes: AtomicUsize,
@@ -208,6 +210,8 @@ impl Spool {
         if in_memory + self.held_bytes() > self.limits.max_bytes {
             self.enforce_limit(&mut state);
         }
+        // At twice the room of the process, writers wait even below the fixed limit. Without a spill file they do not,
+        // because they would then wait for the sink.
         let lacks_room = in_memory / 2 > self.room_bytes() && !state.has_failed;
         if lacks_room {
             self.throttle(&mut state);
@@ -244,6 +248,7 @@ impl Spool {
     /// # Errors
     /// Returns any I/O error.
     fn take_spilled(&self) -> io::Result<Option<Chunk>> {
+        // The spill thread holds this lock while it moves a chunk, so a chunk in transit is not missed.
         let mut file = self.file.lock();
         let Some(extent) = self.state.lock().spilled.pop() else { return Ok(None) };
         let Some(file) = file.as_mut() else { return Err(io::ErrorKind::NotFound.into()) };
@@ -308,6 +313,7 @@ impl Spool {
         }
         let mut end = 0;
         while !self.is_closed.load(Ordering::Acquire) {
+            // The lock is taken before the chunk leaves `state`, so that `take_spilled` waits until it has arrived.
             let mut file = self.file.lock();
             let Some(piece) = self.next_to_spill() else {
                 drop(file);
@@ -374,6 +380,7 @@ impl Spool {
     fn forget(&self, state: &mut State, bytes: usize) {
         self.queues.take(bytes);
         let left = self.memory_bytes.fetch_sub(bytes, Ordering::AcqRel).saturating_sub(bytes);
+        // Writers resume only at half of the sizes at which they are throttled, so that they do not stop again at once.
         if left <= self.room_bytes() && left + self.held_bytes() <= self.limits.max_bytes / 2 {
             self.mark_not_full(state);
         }

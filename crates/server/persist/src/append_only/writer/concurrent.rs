@@ -18,6 +18,7 @@ impl Writer {
         let has_ended = AtomicBool::new(false);
         let body = || {
             let result = catch_unwind(AssertUnwindSafe(&mut action));
+            // The flag precedes the wake-up. Otherwise the writer could wake, find it unset, and sleep again.
             has_ended.store(true, Ordering::SeqCst);
             handle.wake();
             result

@@ -78,9 +78,11 @@ impl<'n> InlineWrite<'n> {
     pub fn begin(node: &'n Node, now: Millis) -> Option<InlineWrite<'n>> {
         let handle = Handle::of(node)?;
         let mut slot = handle.slot.0.lock();
+        // Once the thread waits for the writer, event loops must not keep it from getting it back.
         slot.lent_until?;
         let writer = slot.writer.take_if(|writer| writer.has_quick_write(now))?;
         drop(slot);
+        // Waking the thread for new log data is pointless while it has no writer. `drop` requests such wake-ups again.
         node.role().log().cancel_sleep();
         Some(InlineWrite { handle, writer: Some(writer), now })
     }
@@ -106,6 +108,8 @@ impl<'n> InlineWrite<'n> {
 
 impl Drop for InlineWrite<'_> {
     fn drop(&mut self) {
+        // The thread may stay asleep only if it resumes by itself before the writer's next task. It is woken if log
+        // data is left, if a sync has become due earlier, if it already waits for the writer, or after a panic.
         let wakes_at = self.writer.as_ref().and_then(|writer| writer.wakes_at(self.now));
         let mut slot = self.handle.slot.0.lock();
         slot.writer = self.writer.take();
@@ -130,6 +134,8 @@ impl Writer {
             SlotState { writer: Some(self), lent_until: Some(until), panic: None };
         let result = action();
         loop {
+            // This also clears `lent_until`, so an event loop that still has the writer wakes this thread on returning
+            // it.
             let SlotState { writer, panic, .. } = std::mem::take(&mut *handle.slot.0.lock());
             match (writer, panic) {
                 (_, Some(panic)) => resume_unwind(panic),
@@ -155,6 +161,8 @@ impl Writer {
     }
 
     fn has_quick_write(&self, now: Millis) -> bool {
+        // Large writes, a slow or failing disk, and a pending file switch are left to the thread, because they would
+        // delay the other clients of the event loop.
         (1..=INLINE_BYTES_MAX).contains(&self.unread_bytes())
             && self.is_shared()
             && self.slow_until <= now

@@ -33,6 +33,7 @@ impl Writer {
     /// Returns the time at which the next sync is due, if one is planned.
     pub(super) fn sync_at(&self) -> Option<Millis> {
         let open = self.open.as_ref()?;
+        // A file that is not listed yet must not count as synced, because its predecessor may not be durable.
         let since = open
             .unsynced_since
             .filter(|_| !self.defers_syncs() && open.listing != Listing::Pending)?;
@@ -97,6 +98,8 @@ impl Writer {
     pub(super) fn update_overdue(&self) {
         let Some(open) = &self.open else { return };
         let Some(since) = open.unsynced_since else { return };
+        // Replies must not wait for a sync that is not planned. The sync of a temporary file makes nothing recoverable,
+        // so such a file sets no deadline either.
         if self.policy() != AppendFsync::Everysec || self.defers_syncs() {
             self.publish_overdue(None);
         } else if open.is_listed() {
@@ -181,11 +184,14 @@ impl Writer {
             }
         }
         // Write errors can last indefinitely, so reads do not wait during them.
+        // With `always`, a read must not reveal a write that a restart would lose, which includes all writes while the
+        // AOF is lost.
         let orders_reads = always && !refuses && (is_lost || listed.is_some());
         if self.node.role().barrier().set_orders_reads(orders_reads) {
             self.node.connections().loops().wake();
         }
-        // While the AOF is lost, the reply barrier does not advance.
+        // While the AOF is lost, the reply barrier stays where it is. Without a listed file, the code below would lift
+        // it, and acknowledge writes that a restart would not find.
         if is_lost {
             return;
         }
@@ -194,6 +200,8 @@ impl Writer {
         if self.node.role().barrier().publish(Watermark::Appended, at) {
             self.node.connections().loops().wake();
         }
+        // This check follows the publication. Otherwise a full sync in between could reset the offset, and this thread
+        // would overwrite that with an offset of the old history.
         if listed.is_some_and(|open| !open.reader.is_current()) {
             // The history was just replaced, so the published offset is not valid in the new one.
             self.node.role().barrier().publish(Watermark::Appended, Some(Offset(0)));

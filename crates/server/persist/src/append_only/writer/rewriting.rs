@@ -37,6 +37,8 @@ impl Installation {
     /// only after a manifest lists the base file, so a crash never leaves an incremental file without a manifest.
     fn run(&mut self) -> Result<&mut Manifest, DirectoryError> {
         let directory = &self.directory;
+        // If an open AOF continues, its last listed file starts at the snapshot point and must stay. Otherwise the new
+        // base file replaces all listed files.
         let resumes = self.manifest.is_some() && self.temporary.is_none();
         let listed = match &mut self.manifest {
             Some(manifest) => manifest,
@@ -95,6 +97,7 @@ impl Writer {
             base: None,
             awaited_by: Vec::new(),
         };
+        // A new AOF has no file to switch from, so its first incremental file starts at the snapshot point right away.
         if self.open.is_none()
             && let Some(reader) = reader
         {
@@ -194,6 +197,7 @@ impl Writer {
 
     /// Reports the success of the rewrite that started at `began`.
     fn publish_rewrite(&mut self, began: Millis) {
+        // The new base file repairs a lost AOF, but writes stay refused while appending to the open file still fails.
         if self.retry_at.is_none() {
             self.node.set_append_error(None);
         }
@@ -233,6 +237,7 @@ impl Writer {
     pub(super) fn rewrite_failed(&mut self, error: WriterError) {
         tracing::error!("Background AOF rewrite failed: {error}");
         self.end_rewrite(Err(error));
+        // A listed AOF simply continues without the rewrite. A temporary file is useless without its base file.
         let begins = self.open.as_ref().is_none_or(|open| !open.is_listed());
         if begins && let Some(open) = self.open.take() {
             self.drop_temporary(&open);

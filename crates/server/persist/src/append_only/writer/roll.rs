@@ -26,6 +26,7 @@ struct Switch {
 
 impl Switch {
     fn run(&mut self) -> io::Result<()> {
+        // The old file is durable before the manifest lists its successor, so a power failure leaves no gap.
         measure_sync(&self.node, || self.old_file.sync())?;
         let list = || {
             self.directory.make()?;
@@ -47,6 +48,7 @@ impl Writer {
     pub(super) fn roll(mut self: Box<Self>) -> Box<Self> {
         let Some(mut switch) = self.switch_file() else { return self };
         let result;
+        // Writes may be acknowledged from the unlisted file only if a restart would find it. Otherwise they wait.
         (self, result) = if switch.is_discoverable {
             self.write_during(|| switch.run())
         } else {

@@ -149,6 +149,8 @@ impl Writer {
         let must_wait = match usage {
             Some(usage) if is_rewriting => {
                 let size_max = self.space.idle.size_max(self.node.role().is_voter());
+                // The limit comes from before the rewrite, whose temporary file distorts the free space. `step` is what
+                // may be written before the next measurement.
                 size_max.is_some_and(|most| usage.size + step > most)
             }
             Some(usage) => self.plan_rewrite(now, usage),
@@ -178,6 +180,8 @@ impl Writer {
             .ok()??
             .saturating_add(reserve.as_ref().map_or(0, |reserve| reserve.bytes))
             .saturating_sub(unwritten);
+        // The file system may still count the replaced files. The space from before the rewrite, plus what the AOF has
+        // shrunk since, is then the better estimate.
         if now < self.space.reclaimed_at && !is_rewriting {
             free = free.max(idle.free.saturating_add(idle.size).saturating_sub(size));
         }
@@ -207,6 +211,7 @@ impl Writer {
         let is_short = usage.is_short() && self.node.role().is_voter();
         // Only a deletion can make the base file fit.
         let is_hopeless = is_short && !was_short && usage.surplus().is_none();
+        // A rewrite is requested ahead of a shortage, or during one if the data has changed since the last attempt.
         let requests = !is_scheduled
             && !is_hopeless
             && (self.is_early_rewrite_due(now, usage)
@@ -233,7 +238,10 @@ impl Writer {
         let starts_soon = is_scheduled
             && now.since(self.space.requested_at) < START_TIMEOUT
             && (!is_saving || self.node.role().is_voter());
+        // A new shortage is not reported while a rewrite is about to start, because that may end it.
         self.publish_shortage(now, Some(usage).filter(|_| is_short && (was_short || !starts_soon)));
+        // Writes wait so that they do not take the space of that rewrite. In a shortage in which the base file does not
+        // fit, they continue, because only deletions can make it fit.
         starts_soon && usage.is_short() && (!was_short || usage.surplus().is_some())
     }
 

@@ -100,6 +100,8 @@ pub(super) struct LoadContext<'o> {
     options: LoadOptions<'o>,
     /// The earliest error and its offset.
     fault: Mutex<Option<(u64, LoadError)>>,
+    /// Whether `fault` is set, for the reader thread to poll without the lock. It only ends the reading early: the
+    /// error itself is read after all builders have finished.
     has_error: AtomicBool,
     /// The number of corrupt values found, used to limit logging.
     named: AtomicUsize,
@@ -281,6 +283,7 @@ impl<'a> Builder<'a> {
         let shard = usize::from(place.shard());
         if let Some(gathered) = self.gathered.get_mut(shard) {
             gathered.push(PendingEntry { hash: place.hash, offset, entry });
+            // With tiered storage, an entry is inserted at once, because only values in a shard can be moved to disk.
             if gathered.len() >= GATHERED_MAX || self.context.options.cold_store.is_some() {
                 self.put(shard);
             }
@@ -297,6 +300,7 @@ impl<'a> Builder<'a> {
         let Some(key) = self.key.take() else { return };
         let place = KeyLocation::of(&key);
         let index = usize::from(place.shard());
+        // The key may still be among the gathered entries, and must be in its shard to be changed.
         self.put(index);
         if let Some(shard) = self.context.shards.get(index) {
             let mut shard = shard.lock();
