@@ -22,6 +22,7 @@ pub(super) fn of_all(log: &Log) -> Vec<StreamChecksum> {
 
 /// Returns whether the stream in `log` differs from any of the checksums in `sums`.
 pub(super) fn differ(log: &Log, sums: &[StreamChecksum]) -> bool {
+    // A range that this log no longer covers cannot be compared, and is no evidence of a difference.
     sums.iter()
         .any(|claimed| log.sum(claimed.from, claimed.to).is_some_and(|sum| sum != claimed.sum))
 }

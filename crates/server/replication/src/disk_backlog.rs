@@ -98,6 +98,9 @@ pub(super) struct DiskBacklog {
     /// The offset from which connected replicas need the files, or [`NOT_NEEDED`]. A file is deleted only after this value
     /// is read under the state lock, so a caller that sets it and then finds the file can rely on that file.
     needed_from: AtomicU64,
+    /// Whether the writer thread exists. A caller sets `needed_from` and then tests this flag, while an exiting thread
+    /// clears the flag and then reads `needed_from`. With `SeqCst` on all four, at least one of them restarts the
+    /// thread.
     runs: AtomicBool,
     stopping: AtomicBool,
 }
@@ -161,6 +164,8 @@ impl DiskBacklog {
     /// unchanged.
     pub(super) fn keep_from(self: &Arc<DiskBacklog>, from: Option<Offset>) {
         let from = from.map_or(NOT_NEEDED, |from| from.0);
+        // Callers hold the lock of the replica links, so the `Relaxed` load returns the last value. Only the change
+        // from not needed to needed can require a thread.
         if self.needed_from.load(Ordering::Relaxed) != from
             && self.needed_from.swap(from, Ordering::SeqCst) == NOT_NEEDED
         {
@@ -246,6 +251,8 @@ impl DiskBacklog {
         };
         let Some(present) = reader else {
             self.clear(self.state.lock());
+            // Files that only serve connected replicas start where those need them, and others at the start of the
+            // backlog.
             let needed = self.needed_from().filter(|_| self.backlog_bytes() == 0);
             *reader =
                 self.node.role().log().reader(window.first.max(needed.unwrap_or_default())).ok();
@@ -329,6 +336,8 @@ impl DiskBacklog {
         let is_needed = |part: &Part| needed_from.is_some_and(|from| from < part.end());
         let most = capacity.backlog.max(capacity.spill);
         let mut deleted = Vec::new();
+        // The newest file always stays, because it is being appended to. The oldest one may use the larger spill limit
+        // only while a connected replica needs it.
         while state.parts.len() > 1
             && let Some(oldest) = state.parts.front()
             && state.bytes() > if is_needed(oldest) { most } else { capacity.backlog }

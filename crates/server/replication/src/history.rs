@@ -36,6 +36,8 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
         let resume = Resume { replid: history.replid, applied: end };
         return machine.start_switchover(now, primary, resume);
     }
+    // The data of a failed node does not match its offset, and a node that has never written or synced has no history
+    // to continue. Both request a full sync.
     let can_resume = !node.data().failure().has_failed() && (end > Offset(0) || ever_synced);
     let resume = can_resume.then(|| Resume { replid: history.resumable(end), applied: end });
     machine.set_holds_data(node.data().key_count() > 0);

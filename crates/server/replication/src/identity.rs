@@ -43,6 +43,7 @@ impl Identity {
     /// Returns an error if the file cannot be read, and `InvalidData` if it does not have the format above.
     pub fn load_or_create(dir: &Path, port: i64) -> io::Result<Identity> {
         let own = dir.join(format!("redoubt-{port}.id"));
+        // A server that already has a file for its port retains that identity, even if the shared file is free now.
         let shared = (!own.exists()).then(|| dir.join(NAME));
         for path in shared.into_iter().chain([own]) {
             match file_locks::take(&path) {
@@ -123,7 +124,7 @@ fn encode(node: RunId, group: RunId, epoch: u64) -> String {
 fn replace(path: &Path, held: &mut File, text: &str) -> io::Result<()> {
     let temporary = path.with_extension("id.tmp");
     let mut file = File::create(&temporary)?;
-    // The file must be locked before it is renamed.
+    // The file is locked before it is renamed. Otherwise another server could take it, and with it this identity.
     file_locks::lock(&file);
     file.write_all(text.as_bytes())?;
     file.sync_all()?;

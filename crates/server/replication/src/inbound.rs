@@ -156,6 +156,7 @@ impl Inbound<'_> {
                 file.wake_when_durable(offset);
             }
             self.machine.handle_durable(now, file.durable());
+            // If that has completed one acknowledgment and another is pending, the new offset needs its own wake-up.
             if self.machine.pending_durable_ack() == pending {
                 return;
             }
@@ -197,6 +198,7 @@ impl Inbound<'_> {
         self.primary.clone_from(&primary);
         self.persist_identity();
         self.start_truncation();
+        // During a reload, the node has no position to replicate from. The end of the reload calls this function again.
         if !self.await_reload() {
             history::follow(self.node, &mut self.machine, now, primary);
         }
@@ -317,6 +319,8 @@ impl Inbound<'_> {
     /// Continues the replication history after a partial resync, possibly under a new replication ID.
     fn continue_history(&mut self, replid: RunId) {
         self.node.scripts().long_scripts().kill_if_read_only();
+        // The role changes only under this lock, so the check below stays valid. If it fails, a newer message is
+        // pending.
         let exclusive = self.node.data().keyspace().global_lock.exclusive();
         if !self.is_current() {
             return;
@@ -404,6 +408,8 @@ impl Inbound<'_> {
         let due = if self.machine.has_pending() && !is_full { Millis(0) } else { due };
         let timeout = due.min(if is_full { FULL_SLEEP_MS } else { SLEEP_MS_MAX });
         let loader_has_room = self.load.as_ref().is_none_or(Load::has_room);
+        // In a dual-channel sync, the main connection carries only the stream, so a busy loader does not stop its
+        // reads.
         let has_room = !is_full && (loader_has_room || self.snapshot_connection.is_some());
         let read = self.machine.wants_bytes() && has_room;
         let main = self.connection.as_ref().map(|connection| connection.watch(read));

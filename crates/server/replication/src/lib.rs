@@ -78,7 +78,11 @@ struct Shared {
     /// The group and epoch that are on disk.
     identity: Mutex<Identity>,
     /// The role generation, which counts role changes. See the module documentation.
+    /// A role change increments it under the exclusive keyspace lock, so a check stays valid only under that lock or
+    /// within a request batch.
     role_generation: AtomicU64,
+    /// Set with `Release` by [`Handle::stop`] before it wakes both threads, which load it with `Acquire` in each
+    /// iteration.
     stopping: AtomicBool,
     /// The time until which both threads are paused, in milliseconds, or 0 if they are not paused.
     paused_until: AtomicU64,
@@ -126,6 +130,7 @@ impl Shared {
         if until > 0 {
             let left = Millis(until).since(base::clock::monotonic());
             thread::sleep(Duration::from_millis(left.0));
+            // If this fails, the other thread has ended the pause, or a new one has started and must stay in effect.
             let _ =
                 self.paused_until.compare_exchange(until, 0, Ordering::AcqRel, Ordering::Acquire);
         }

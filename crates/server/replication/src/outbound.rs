@@ -201,6 +201,7 @@ impl<'n> Outbound<'n> {
                             continue;
                         }
                     };
+                    // A takeover may just have changed the replication ID, which the reply to this PSYNC must have.
                     self.follow_history();
                     self.adopt(now, client, &facts, socket, unread, refused);
                 }
@@ -259,6 +260,7 @@ impl<'n> Outbound<'n> {
             history::announce(self.node, &mut self.machine, base::clock::monotonic())
         {
             self.perform();
+            // This lets other threads send the log again, so it follows the actions that disconnect the old replicas.
             self.links().announced = history;
         }
     }
@@ -334,6 +336,8 @@ impl<'n> Outbound<'n> {
         let Some(link) = links.by_client.get_mut(&id.0) else { return };
         link.is_promotable = self.machine.is_promotable(id);
         link.frames = self.machine.is_standby(id).then(psync::FrameEncoder::default);
+        // A cursor that was reserved for this offset has kept its data available. Otherwise a new one is opened under
+        // the lock with which a full sync replaces the log, so that the offset cannot refer to another history.
         let held = link.held.take().filter(|held| held.position() == from);
         link.stream = held.or_else(|| {
             let state = self.node.role().replication().state();

@@ -104,6 +104,7 @@ impl<'n> Stream<'n> {
         machine: &mut Replica,
         current: &dyn Fn() -> bool,
     ) -> FeedResult {
+        // The stream has ended, as after a failure or a role change. Bytes that were still queued are discarded.
         if self.session.is_none() {
             return FeedResult::Overtaken;
         }
@@ -164,6 +165,8 @@ impl<'n> Stream<'n> {
         let node = self.worker.node();
         let session = self.session.as_ref().filter(|session| session.queue.is_none());
         let Some(db) = session.map(|session| session.db) else { return Ok(()) };
+        // The threads pay off only for a backlog of full batches. They are not used with tiered storage, for requests
+        // that may depend on each other, or if a client could notice the changed order.
         let is_possible = self.input.len() - *done >= PARALLEL_BYTES_MIN
             && node.memory().cold_store().is_none()
             && self.window.is_full()
@@ -171,6 +174,8 @@ impl<'n> Stream<'n> {
             && !observes_order(node)
             && self.threads.as_mut().is_some_and(ApplyThreads::start);
         let exclusive = is_possible.then(|| node.data().keyspace().global_lock.try_exclusive());
+        // The role and the observers can change until the lock is held, so both are checked under it. In every other
+        // case, the caller applies the batch on this thread.
         let Some(_exclusive) = exclusive.flatten().filter(|_| current() && !observes_order(node))
         else {
             return Ok(());
@@ -191,6 +196,7 @@ impl<'n> Stream<'n> {
             node.fail(&error);
             return Err(FeedResult::Failed(error));
         }
+        // The log advances before the exclusive access ends, so that no snapshot has data beyond its offset.
         node.role().log().append_raw(self.input.get(start..*done).unwrap_or_default());
         node.telemetry().stats().repl_parallel_commands.add(count);
         Ok(())
@@ -206,6 +212,7 @@ impl<'n> Stream<'n> {
     ) -> Result<(), FeedResult> {
         let Some(session) = &mut self.session else { return Err(FeedResult::Overtaken) };
         if self.window.pending.is_empty() {
+            // Within a transaction, the bytes wait for its EXEC, because the log must not contain a part of one.
             if self.at > *done && session.queue.is_none() {
                 if !current() {
                     return Err(FeedResult::Overtaken);
@@ -274,6 +281,7 @@ fn await_claims(worker: &mut Worker<'_>, change: &SlotChange, current: &dyn Fn()
         node.note_slot_change(change);
     }
     while current() && node.holds_stream(&change.released) {
+        // Sleeping inside the request batch would block exclusive access, and with it any change of the role.
         worker.leave();
         node.flush_log();
         std::thread::sleep(HOLD_POLL_INTERVAL);

@@ -39,6 +39,7 @@ pub(super) fn keep_own_writes(
         Some(shared) => {
             format!("the primary does not have the writes from offset {shared} to {end}")
         }
+        // The node is joining another shard, and its keys have been migrated or remain on its former primary.
         None if node.services().cluster().is_some_and(ClusterService::has_redundant_keys) => {
             return;
         }

@@ -66,6 +66,8 @@ impl Inbound<'_> {
         self.abort_save();
         node.scripts().long_scripts().kill_if_read_only();
         let exclusive = node.data().keyspace().global_lock.exclusive();
+        // The role has changed during the load, and a promoted node must retain its data. The pending message ends the
+        // sync.
         if !self.is_current() {
             return;
         }

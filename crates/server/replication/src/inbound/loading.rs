@@ -52,6 +52,7 @@ pub(crate) struct Received {
 pub(super) struct Load {
     pub(super) number: u64,
     pieces: Option<Sender<Vec<u8>>>,
+    /// The bytes in the channel. The count only limits the reads from the primary; the channel itself orders the data.
     waiting_bytes: Arc<AtomicUsize>,
     given_up: Arc<AtomicBool>,
 }
@@ -90,6 +91,7 @@ impl Load {
 
     /// Passes the next bytes to the loader.
     pub(super) fn push(&self, bytes: Vec<u8>) {
+        // The bytes are counted before they are sent, so that the loader's subtraction cannot underflow.
         self.waiting_bytes.fetch_add(bytes.len(), Ordering::AcqRel);
         if let Some(pieces) = &self.pieces {
             // A loader that has exited has already reported the cause.
@@ -139,6 +141,8 @@ impl Read for Pipe {
             }
             let Ok(piece) = self.pieces.recv() else { return Ok(0) };
             let before = self.waiting_bytes.fetch_sub(piece.len(), Ordering::AcqRel);
+            // At the limit, the link thread has stopped polling the socket, and would not notice the free space by
+            // itself.
             if before >= PIPE_BYTES_MAX {
                 self.shared.inbound.wake.wake();
             }

@@ -59,6 +59,8 @@ pub(super) fn file_if_needed(
     let disk = node.persistence().disk();
     let directory = PathBuf::from(node.settings().dir.string());
     if fit == Fit::OverMaxmemory {
+        // The file is only preferable here. Both datasets fit into the process, so a disk problem does not fail the
+        // sync.
         let has_space = disk.free_bytes(&directory).is_ok_and(|free| free >= new_bytes);
         return Ok(has_space.then(|| disk.scratch(&directory).ok()).flatten());
     }

@@ -32,6 +32,7 @@ impl Inbound<'_> {
         let exclusive = node.data().keyspace().global_lock.exclusive();
         let durable = node.persistence().append_only().durable();
         let end = self.is_current().then(|| node.take_truncation(&exclusive)).flatten();
+        // The keys are dropped before the reload, so it starts only if the AOF is known to have the log up to `end`.
         let Some(end) = end.filter(|&end| durable >= Some(end)) else { return };
         tracing::info!(
             "Dropping {} bytes of the log that were never committed, and reloading the append-only file",

@@ -69,6 +69,8 @@ impl AofCursor {
                     "Cannot read the AOF in {path} for a partial resync: {error}. BGREWRITEAOF replaces a damaged file"
                 );
             }
+            // The channel closes before the wake-up, so that the woken thread finds the end instead of an empty
+            // channel.
             drop(sender);
             wake();
         };
@@ -119,6 +121,8 @@ impl AofCursor {
 
     /// Returns a reader of the log at the same offset, once the log has that.
     pub(super) fn in_log(&self) -> Result<Option<Reader>, ReadError> {
+        // The generation is checked after the reader exists. In the other order, a full sync in between could yield a
+        // reader of the new history.
         let reader = self.log.reader(self.at).ok();
         if self.log.generation() == self.generation {
             Ok(reader)
@@ -162,6 +166,8 @@ impl Search {
             let Some(rest) = range.bytes.get(usize::try_from(self.next - range.start)?..) else {
                 continue;
             };
+            // The replica's history is confirmed by a range of that history that reaches its offset, even if it ends
+            // there.
             self.replid.take_if(|replid| *replid == range.replid);
             if self.replid.is_some() && !rest.is_empty() {
                 // The replica has written another history up to this offset.

@@ -60,6 +60,7 @@ impl DiskFailover {
         let health = node.persistence().disk_health();
         let had_successor = health.successor().is_some();
         if node.role().is_replica() {
+            // The node was demoted soon after its slow disk had a successor, so the disk was probably the cause.
             if self.yielded_at.take().is_some_and(|at| now.since(at) < RETRY) {
                 health.distrust(now);
             }
@@ -100,6 +101,7 @@ impl DiskFailover {
                     && !node.persistence().saves().is_running()
                     && !node.persistence().append_only().status().is_rewriting()
             }
+            // In lossless mode, a switchover could not commit on such a disk, and the primary steps down instead.
             DiskStatus::Stalled | DiskStatus::Failing => !node.role().is_lossless(),
         }
     }

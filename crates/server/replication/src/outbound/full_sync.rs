@@ -71,6 +71,7 @@ impl Outbound<'_> {
         };
         engine::data::recovery::accept_unless_replicated(self.node, &exclusive);
         let history = self.node.role().replication().state().history();
+        // The state machine announces its own replication ID with the snapshot, so that must still be the node's.
         let same = history.replid == self.machine.history().replid;
         let has_failed = self.node.data().failure().has_failed();
         let made =
@@ -86,6 +87,8 @@ impl Outbound<'_> {
         };
         let offset = cut.offset;
         let hold = self.node.hold_for_message();
+        // The cursors are opened before writes resume. Later, the log may already have dropped the bytes at this
+        // offset.
         for replica in replicas {
             if let Some(link) = self.links().by_client.get_mut(&replica.0) {
                 link.held = self.node.role().log().reader(offset).ok().map(Source::from);

@@ -242,6 +242,8 @@ impl ReplicaLink {
     /// Returns the offset up to which the log has been written to the socket, if the replica is promotable and is
     /// keeping up: its output buffer is empty and its lag is small.
     pub(super) fn handed(&self) -> Option<Offset> {
+        // Only a replica that can take over saves a write from the loss of this process. One with a limit receives
+        // writes only after their commit, so replies must not wait for it.
         let counts = self.is_promotable && self.limit.is_none() && self.wants_log();
         let stream = self.stream.as_ref().filter(|_| counts)?;
         (stream.lag() <= KEEPS_UP_BYTES).then(|| stream.position())
@@ -257,6 +259,8 @@ impl ReplicaLink {
 
     /// Returns whether the replica is ready for more data and has not reached offset `seen`.
     pub(super) fn is_ready_for(&self, seen: Offset) -> bool {
+        // Uncommitted data, and data that is still being read from the AOF, cannot be sent yet. Counting it would make
+        // the callers spin.
         let seen = self.limit.map_or(seen, |limit| limit.min(seen));
         self.wants_log()
             && self.stream.as_ref().is_some_and(|stream| {

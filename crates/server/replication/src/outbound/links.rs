@@ -25,11 +25,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 /// State shared by the replicas thread and the other threads that send the log.
 pub(crate) struct Replicas {
     links: Mutex<Links>,
-    /// At least one replica is connected.
+    /// At least one replica is connected. `Relaxed` suffices, because the fence in `insert` pairs with the one that a
+    /// writer issues between appending and `flush_log`.
     any: AtomicBool,
-    /// The end of the log at the last send. Written while the links are locked.
+    /// The end of the log at the last send. Written while the links are locked, before the log is read, so that it
+    /// never covers bytes that no send has considered. `Relaxed` suffices, because an outdated value only causes
+    /// another send.
     seen: AtomicU64,
-    /// The replicas thread has been requested to send the log, and has not started yet.
+    /// The replicas thread has been requested to send the log, and has not started yet. A writer that finds it set
+    /// skips the wake-up. Both sides use an `AcqRel` swap, so the thread that clears it sees that writer's data.
     is_send_requested: AtomicBool,
 }
 
@@ -119,6 +123,8 @@ impl Replicas {
     fn send_inline(&self, node: &Node) -> bool {
         let Some(mut links) = self.links.try_lock() else { return false };
         for _ in 0..INLINE_ROUNDS_MAX {
+            // The replicas thread must take over for a large or costly send, a new history, a link to close, or a full
+            // socket that it does not poll yet.
             let is_sent = links.by_client.values().all(ReplicaLink::is_quick_to_send)
                 && matches!(self.pump(&mut links, node, base::clock::monotonic()), SendResult::Sent(ended) if ended.is_empty())
                 && !links.by_client.values().any(ReplicaLink::needs_watch);
@@ -181,6 +187,7 @@ impl Links {
         if !is_needed {
             return self.disk.keep_from(None);
         }
+        // The files are reserved before any cursor moves to them, so that they cannot be deleted in between.
         self.disk.keep_from(self.by_client.values().filter_map(ReplicaLink::position).min());
         for link in self.by_client.values_mut() {
             if is_far_behind(link) && self.disk.has_room() {
@@ -207,6 +214,8 @@ impl Links {
             sent_bytes += sent;
             let is_waited_for = throttles && link.is_progressing(now);
             let takes_too_much = link.exceeds(now, hard, &limits) && !is_waited_for;
+            // A closing link ends once its output is sent. Otherwise a replica is dropped if the disk backlog has lost
+            // its position, or if it exceeds its memory limit and cannot be moved to disk.
             if link.closing && link.snapshot_target.is_none() && link.unsent() == 0 {
                 ended.push((client, false));
             } else if link.is_lost()

@@ -31,6 +31,8 @@ impl From<Reader> for Source {
 impl Source {
     /// Returns a cursor at `from`, if the stream is retained from that offset.
     pub(super) fn open(log: &Arc<Log>, disk: &Arc<DiskBacklog>, from: Offset) -> Option<Source> {
+        // The generation is read first. If a full sync follows, a cursor on disk then fails instead of reading the new
+        // history.
         let generation = log.generation();
         if let Ok(reader) = log.reader(from) {
             return Some(Source::Log(reader));
@@ -71,6 +73,8 @@ impl Source {
     pub(super) fn read(&mut self, max: usize, out: &mut Vec<u8>) -> Result<usize, ReadError> {
         if let Source::Disk { log, disk, generation, at } = self {
             let reader = log.reader(*at);
+            // This follows the creation of the reader, which could otherwise belong to a history that was installed
+            // since.
             if log.generation() != *generation {
                 return Err(ReadError::HistoryReplaced);
             }

@@ -52,6 +52,7 @@ impl Outbound<'_> {
             return TakeoverDecision::Refused("ERR The request has been withdrawn.");
         }
         let decided = self.successor().decide(replid, next);
+        // After the timeout, the takeover proceeds without the writes that have not arrived.
         if decided == TakeoverDecision::Later && now.since(since) < ARRIVAL_MAX {
             return TakeoverDecision::Later;
         }

@@ -33,6 +33,7 @@ impl Outbound<'_> {
     /// Starts or stops throttling writes.
     pub(super) fn throttle(&mut self, now: Millis) {
         let is_on = self.node.settings().repl_throttle_writes.get();
+        // If the setting was disabled while writes were throttled, the code below still has to release them.
         if !is_on && !self.throttle.holds {
             return;
         }
