@@ -254,8 +254,11 @@ impl DiskBacklog {
             // Files that only serve connected replicas start where those need them, and others at the start of the
             // backlog.
             let needed = self.needed_from().filter(|_| self.backlog_bytes() == 0);
-            *reader =
-                self.node.role().log().reader(window.first.max(needed.unwrap_or_default())).ok();
+            let log = self.node.role().log();
+            let opened = log.reader(window.first.max(needed.unwrap_or_default())).ok();
+            // After a full sync since `clear`, the files would belong to a generation that no replica can use.
+            let generation = self.state.lock().generation;
+            *reader = opened.filter(|_| log.generation() == generation);
             return Ok(reader.is_some());
         };
         let at = present.position();

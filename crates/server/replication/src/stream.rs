@@ -214,15 +214,18 @@ impl<'n> Stream<'n> {
         if self.window.pending.is_empty() {
             // Within a transaction, the bytes wait for its EXEC, because the log must not contain a part of one.
             if self.at > *done && session.queue.is_none() {
-                if !current() {
+                // Empty lines that no command follows yet. A promotion needs exclusive access, so it cannot come between
+                // the check and the append.
+                let lines = self.input.get(*done..self.at).unwrap_or_default();
+                self.worker.enter();
+                let is_current = current();
+                if is_current {
+                    self.worker.node().role().log().append_raw(lines);
+                }
+                self.worker.leave();
+                if !is_current {
                     return Err(FeedResult::Overtaken);
                 }
-                // Empty lines that no command follows yet.
-                self.worker
-                    .node()
-                    .role()
-                    .log()
-                    .append_raw(self.input.get(*done..self.at).unwrap_or_default());
                 *done = self.at;
             }
             return Ok(());
