@@ -17,6 +17,9 @@ impl Quorum {
     pub(crate) fn verify_files(&mut self, host: &mut impl Host, mut vote: Vote) {
         let Watermark { ballot, log } = host.watermark();
         let position = self.position(&host.facts());
+        // The vote file has missed a term or a vote. The watermark does not name the candidate, so the voter records a
+        // vote for itself, which no other candidate can obtain. A watermark with another ID is from an earlier
+        // membership.
         if let Some(Ballot { id, term, has_voted }) = ballot
             && id == vote.id
             && (term, has_voted) > (vote.term, vote.voted_for.is_some())
@@ -27,6 +30,7 @@ impl Quorum {
             (vote.term, vote.voted_for) = (term, Some(id));
         }
         let synced = log.filter(|log| log.id == vote.id).map(|log| log.position);
+        // A loss that an earlier start has recorded remains until the recovery is complete.
         vote.lost = vote.lost.max(synced.filter(|&synced| synced > position));
         if let Some(lost) = vote.lost {
             host.log(format!(
@@ -51,12 +55,14 @@ impl Quorum {
         commit: Offset,
     ) {
         let (Some(vote), Some(marker)) = (self.vote, self.marker(facts)) else { return };
+        // A new primary reports 0 until its first marker is committed, and any log would reach that target.
         if vote.lost.is_none() || commit == Offset(0) {
             return;
         }
         // The target is fixed, because the slowest voter of a busy group is always behind the latest commit.
         let target =
             *self.follower.recovery_target.get_or_insert(Position { term: vote.term, end: commit });
+        // The marker's term describes the disk only once the marker itself is durable.
         let Some(end) = facts.durable.filter(|&end| end > marker.at) else { return };
         let durable = Position { term: marker.term, end };
         if durable >= target

@@ -98,6 +98,7 @@ impl Quorum {
 
     /// Handles a response that may confirm that a voter has left.
     pub(crate) fn note_departed(&mut self, host: &mut impl Host, response: &Response) {
+        // A voter that has just left responds with `Unknown`, and to later requests with `Disabled`.
         if let (Some(departure), Some((group, _))) = (&mut self.departure, &self.disabled)
             && *group == response.group
             && matches!(response.body, ResponseBody::Unknown | ResponseBody::Disabled(_))
@@ -115,6 +116,7 @@ impl Quorum {
         primary: &Primary,
     ) -> ResponseBody {
         let Some(vote) = self.vote else { return ResponseBody::Nothing };
+        // No heartbeat follows, so a voter that has lost this primary must be pointed to it before it leaves the mode.
         if self.follower.primary.as_ref() != Some(primary) {
             self.fence(host, "the group has returned to asynchronous replication");
             host.follow(Some(primary));

@@ -52,6 +52,8 @@ impl Quorum {
         if self.is_voter && !self.may_vote() {
             return ResponseBody::Abstains(position);
         }
+        // Refusing while there is a primary keeps one server with a bad connection from deposing it. The other
+        // conditions predict the result of the real vote, so that a candidate that would lose does not raise the term.
         let has_primary = matches!(self.role, Role::Leader(_)) || self.has_live_primary(now);
         let is_free = self.is_voter && !has_primary && now >= self.follower.promised_until;
         let is_granted = is_free && term > self.term() && log >= position;
@@ -75,7 +77,11 @@ impl Quorum {
         let Some(vote) = self.vote.filter(|_| self.may_vote()) else {
             return ResponseBody::Nothing;
         };
+        // The primary serves reads while it holds this voter's lease, so no successor may get the vote before the lease
+        // ends. In a switchover, the primary has already resigned.
         let is_promised = host.now() < self.follower.promised_until && !is_switchover;
+        // In the current term, the vote is available unless another candidate has it or the term has a primary. A
+        // higher term always has a new vote.
         let is_open =
             vote.voted_for.is_none_or(|id| id == request.from) && self.follower.primary.is_none();
         if is_promised || request.term < vote.term || request.term == vote.term && !is_open {
@@ -85,12 +91,17 @@ impl Quorum {
         if request.term == vote.term && vote.voted_for.is_some() {
             return ResponseBody::Voted;
         }
+        // This refusal changes nothing, so it needs no fence, which would also end this server's own pre-vote round.
         if request.term == vote.term && log < self.position(&host.facts()) {
             return ResponseBody::Nothing;
         }
+        // The fence precedes the comparison. Otherwise this voter could acknowledge further bytes to the old primary,
+        // and let it commit a write that the candidate does not have.
         self.fence(host, &format!("an election has started in term {}", request.term));
         let is_granted = log >= self.position(&host.facts());
         let voted_for = is_granted.then_some(request.from);
+        // The higher term is saved even if the vote is refused. A vote that is not saved must not be sent, because the
+        // voter could grant another one in this term after a restart.
         if !self.set_vote(host, Vote { term: request.term, voted_for, ..vote }) || !is_granted {
             return ResponseBody::Nothing;
         }
@@ -101,6 +112,7 @@ impl Quorum {
     /// Handles the request of a primary that has resigned in `term`.
     pub(crate) fn handle_take_over(&mut self, host: &mut impl Host, term: u64) -> ResponseBody {
         let is_follower = !matches!(self.role, Role::Leader(_));
+        // A delayed request from an earlier term must not override the lease of a later primary.
         if term == self.term()
             && is_follower
             && self.may_vote()
@@ -114,6 +126,7 @@ impl Quorum {
     /// Leaves time for an election that is about to start or in progress.
     fn await_election(&mut self, host: &mut impl Host, divisor: u64) {
         let timeout = self.settings.election_timeout.0;
+        // A successful election appends a marker, so each term between the last marker and the current term has failed.
         let failures = self.term().saturating_sub(self.position(&host.facts()).term + 1);
         let backoff = failures.min(BACKOFF_STEPS_MAX) * timeout / ELECTION_DIVISOR;
         let extra = 2 * self.save_time.0.min(timeout) + backoff;
@@ -136,6 +149,7 @@ impl Quorum {
     pub(crate) fn begin_pre_vote(&mut self, host: &mut impl Host, facts: &Facts) {
         self.postpone_election(host, Millis(self.settings.election_timeout.0 / RETRY_DIVISOR));
         self.follower.deferred_since = None;
+        // The votes of the current term are retained, so that a slow election can still succeed during the new round.
         let votes = match std::mem::replace(&mut self.role, Role::Follower) {
             Role::Candidate(campaign) => campaign.votes,
             Role::Follower | Role::Leader(_) => None,
@@ -148,13 +162,17 @@ impl Quorum {
 
     fn begin_election(&mut self, host: &mut impl Host, is_switchover: bool) {
         let Some(Vote { id, .. }) = self.vote else { return };
+        // Replication stops first, so that the position in the vote requests is final.
         host.follow(None);
         // The link may have delivered the marker of a later term, if its server was elected again.
         let position = self.position(&host.facts());
+        // A switchover does not override the lease of that later term.
         let is_switchover = is_switchover && position.term <= self.term();
         let term = self.term().max(position.term) + 1;
         let may_vote = is_switchover || host.now() >= self.follower.promised_until;
         self.follower.election_at = Millis(0);
+        // The candidate votes for itself, so its own lease must have ended, and the vote must be saved before any
+        // request.
         if may_vote && self.enter_term(host, term, Some(id)) {
             self.elections += 1;
             host.log(format!("Starting an election for term {term}"));
@@ -188,11 +206,13 @@ impl Quorum {
     pub(crate) fn count_response(&mut self, host: &mut impl Host, response: &Response) {
         let own_term = self.term();
         let marker = self.marker(&host.facts());
+        // Only the voters of the last marker count, even if the request was sent to an earlier set of voters.
         if marker.is_none_or(|marker| marker.voter(response.from).is_none()) {
             return;
         }
         let Role::Candidate(campaign) = &mut self.role else { return };
         let at = host.now();
+        // Responses can be delayed, so each counts only for the term that it names.
         let tally = match response.body {
             ResponseBody::PreVote { term, is_granted, position } => {
                 self.peer_logs.insert(response.from, PeerLog { position, may_vote: true, at });
@@ -215,6 +235,7 @@ impl Quorum {
     fn conclude(&mut self, host: &mut impl Host) {
         let (Some(vote), Some(marker)) = (self.vote, self.marker(&host.facts())) else { return };
         let Role::Candidate(campaign) = &self.role else { return };
+        // `of_majority` counts this server's own vote, which an abstaining or removed voter does not have.
         if !self.may_vote() || marker.voter(vote.id).is_none() {
             return;
         }

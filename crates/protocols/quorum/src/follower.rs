@@ -52,6 +52,8 @@ impl Quorum {
         request: &Request,
         heartbeat: &Heartbeat,
     ) -> ResponseBody {
+        // The sender of an older term steps down when it sees the term in the response. A term has only one primary, so
+        // that primary never accepts a heartbeat for it.
         let is_own_term = request.term == self.term() && matches!(self.role, Role::Leader(_));
         if request.term < self.term() || is_own_term {
             return ResponseBody::Nothing;
@@ -65,6 +67,7 @@ impl Quorum {
         // The saved lease may shrink only once it covers the longer ones that are still running.
         let is_covered = follower.promised_until <= now + heartbeat.lease;
         let lease = if is_covered { heartbeat.lease } else { vote.lease };
+        // The lease is saved before it is granted, because a restarted voter must not vote until it has ended.
         if !self.set_vote(host, Vote { lease, ..vote }) {
             return ResponseBody::Nothing;
         }
@@ -73,6 +76,8 @@ impl Quorum {
         self.role = Role::Follower;
         if self.follower.primary.as_ref() != Some(&primary) {
             host.log(format!("The primary of term {} is {}", primary.term, primary.address));
+            // The truncation is requested first, so that the link can resume from the common prefix without a full
+            // sync.
             self.drop_uncommitted_tail(host, &heartbeat.earlier);
             host.follow(Some(&primary));
             self.follower.primary = Some(primary);
@@ -111,6 +116,7 @@ impl Quorum {
     /// Drops the end of the log that is not in the current primary's log, whose earlier terms end at `earlier`.
     fn drop_uncommitted_tail(&self, host: &mut impl Host, earlier: &[Position]) {
         let facts = host.facts();
+        // A log with a marker of the current term came from this primary, so it has nothing to drop.
         let marker = self.marker(&facts).filter(|marker| marker.term < self.term());
         if let Some(end) = marker.and_then(|marker| marker.divergence(facts.end, earlier)) {
             host.truncate(self.position(&facts), end);
@@ -191,12 +197,14 @@ impl Quorum {
         request: &Request,
         invitation: Invitation,
     ) -> Result<(), JoinError> {
+        // The primary repeats its invitation until a marker lists the learner, which must retain its ID meanwhile.
         if self.vote.is_some_and(|vote| vote.group == request.group) {
             return Ok(());
         }
         if self.is_voter {
             return Err(JoinError::OtherGroup);
         }
+        // This server is creating a group, or is the learner of another primary that is still adding it.
         if self.change.is_some() || self.has_live_primary(host.now()) {
             return Err(JoinError::Joining);
         }

@@ -67,6 +67,8 @@ impl Quorum {
     /// full sync would delay any other primary just as much.
     pub(crate) fn watch_stream(&mut self, now: Millis, facts: &Facts, marker: &Marker) {
         let (Some(vote), Role::Leader(leader)) = (self.vote, &self.role) else { return };
+        // A responding voter is not starved by this primary if it is receiving or syncing, or already has the entire
+        // log.
         let is_supplied = |id| {
             let is_busy = leader.replicas.get(&id).is_some_and(|replica| !replica.is_idle);
             matches!(self.voter_state(now, facts, id), VoterState::InSync | VoterState::Syncing)

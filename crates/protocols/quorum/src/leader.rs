@@ -103,6 +103,7 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else { return };
         marker.absent.retain(|address| marker.voters.iter().all(|one| one.address != *address));
         // A majority of the old voters need not overlap with the majorities after the next change.
+        // The lease is therefore revoked before the marker is appended, and then derived again from the new voters.
         host.confirm(Millis(0));
         leader.replicas.retain(|&id, _| marker.voter(id).is_some());
         host.lead(marker);
@@ -120,12 +121,15 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else { return };
         let lease_end =
             |id| leader.replicas.get(&id).map_or(Millis(0), |replica| replica.lease_end);
+        // A sole voter cannot be replaced, so its lease never ends.
         leader.confirmed = marker.of_majority(vote.id, lease_end).unwrap_or(Millis(u64::MAX));
         host.confirm(leader.confirmed);
     }
 
     /// Sends a heartbeat soon enough to confirm that this server was still the primary at `time`.
     pub fn request_confirmation(&mut self, time: Millis) {
+        // If the last heartbeat has requested a lease beyond `time`, its responses suffice. Otherwise the next one must
+        // be sent strictly after `time`, because a lease of 0 ends at the time of its heartbeat.
         if let Role::Leader(leader) = &mut self.role
             && leader.requested <= time
         {
@@ -184,6 +188,7 @@ impl Quorum {
                 limits,
                 ref fault,
             } if response.term == term => {
+                // Responses can be reordered, and an older one must not shorten the lease.
                 let lease_end = replica.lease_end.max(lease_end);
                 *replica = Replica {
                     lease_end,
@@ -221,6 +226,8 @@ impl Quorum {
         if marker.is_final && facts.commit > marker.at && self.depart(host, &marker) {
             return;
         }
+        // An impaired primary remains if no successor could do better: it is the only voter, or its disk has failed
+        // while too many disks are full for any primary to commit.
         if is_cut_off {
             self.fence(host, "a majority of the voters is unreachable");
         } else if let Some(cause) = self.impairment(host, facts).filter(|_| marker.voters.len() > 1)
@@ -259,6 +266,7 @@ impl Quorum {
         let replica = leader.replicas.get(&id).copied().unwrap_or_default();
         let is_recent = |at| now.since(at) < self.settings.election_timeout;
         let marker_at = facts.marker.as_ref().map(|marker| marker.at);
+        // However small its lag, a voter is in sync only once its disk has the last marker.
         let is_near = |acked| Some(acked) > marker_at && lag_bytes(facts, acked) <= LAG_BYTES_MAX;
         if self.vote.is_some_and(|vote| vote.id == id) {
             VoterState::Primary
@@ -275,6 +283,7 @@ impl Quorum {
 
     /// Returns the writes that this server must reject as the primary, because of the other voters.
     pub(crate) fn limits(&self, now: Millis, facts: &Facts) -> Limits {
+        // The previous primary's limit on databases applies to each voter until that voter has responded in this term.
         let inherited = Limits { databases: self.follower.databases, is_short_of_space: false };
         let (Role::Leader(leader), Some(vote), Some(marker)) =
             (&self.role, self.vote, self.marker(facts))
@@ -295,6 +304,8 @@ impl Quorum {
         let all = || marker.others(vote.id).map(|voter| reported(voter.id));
         Limits {
             databases: all().filter_map(|limits| limits.databases).min(),
+            // A voter that is short of space restricts writes only if no majority can be formed without it. Unreachable
+            // voters alone are not reported as a lack of space.
             is_short_of_space: all().any(|limits| limits.is_short_of_space)
                 && marker.of_majority(vote.id, can_grow) == Some(false),
         }

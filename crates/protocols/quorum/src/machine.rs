@@ -164,6 +164,7 @@ impl Quorum {
                 }
                 return Ok(machine);
             }
+            // The server resumes as the asynchronous primary only if its log still reaches the final marker.
             VoteFile::Disabled(marker) if facts.end > marker.at => {
                 machine.is_required = false;
                 machine.begin_departure(host, marker);
@@ -173,6 +174,7 @@ impl Quorum {
                 if facts.marker.is_some_and(|marker| marker.group == vote.group) =>
             {
                 (machine.vote, machine.is_voter) = (Some(*vote), true);
+                // The voter may have granted a lease just before it stopped.
                 machine.follower.promised_until = now + vote.lease;
                 machine.verify_files(host, *vote);
             }
@@ -214,6 +216,7 @@ impl Quorum {
     /// Handles a request from another server.
     pub fn handle_request(&mut self, host: &mut impl Host, request: &Request) -> Response {
         let respond = |from, term, body| Response { group: request.group, from, term, body };
+        // An announcement names another group and no receiver, so it must be handled before the check of the addressee.
         if let RequestBody::Recovered(theirs) = &request.body
             && let Some(body) = self.compare_recoveries(host, theirs)
         {
@@ -226,6 +229,8 @@ impl Quorum {
             _ => None,
         };
         if let Some(invitation) = invitation {
+            // `LOSSLESS BOOTSTRAP` and `LOSSLESS ADD` may list an address of this server. `note_learner` recognizes
+            // that by the sender's own ID in the response.
             if self.is_own_invitation(request) {
                 return respond(request.from, request.term, ResponseBody::Nothing);
             }
@@ -233,6 +238,9 @@ impl Quorum {
                 return respond(request.to, 0, ResponseBody::Refused(reason.to_string()));
             }
         }
+        // The primary does not know a learner's ID when it invites it, or when it dismisses it after a failed
+        // bootstrap. Any other request must name this member, because a server that has lost its data can have the
+        // address of a voter.
         let is_for_anyone = invitation.is_some() || request.to == RunId::zero() && !self.is_voter;
         let is_addressed =
             |vote: &Vote| vote.group == request.group && (vote.id == request.to || is_for_anyone);
@@ -266,6 +274,8 @@ impl Quorum {
         address: &HostPort,
         response: &Response,
     ) {
+        // These precede the check of the group, because the server is not a member yet during a bootstrap, and no
+        // longer one during a departure.
         self.note_learner(host, address, response);
         self.note_departed(host, response);
         if self.vote.is_none_or(|vote| vote.group != response.group) {
@@ -418,6 +428,8 @@ impl Quorum {
         self.follower.resigned = Some((self.term(), host.now(), host.facts().commit));
         self.follower.polled_since = None;
         host.resign(is_switchover);
+        // An interrupted switchover releases its clients now. After a completed one, they wait until the next primary
+        // is known or `paused_until` has passed.
         if !is_switchover && matches!(role, Role::Leader(leader) if leader.switchover.is_some()) {
             host.pause(false);
         }

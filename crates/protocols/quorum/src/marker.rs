@@ -174,6 +174,8 @@ impl Marker {
     pub fn of_majority<T: Ord>(&self, own: RunId, value: impl Fn(RunId) -> T) -> Option<T> {
         let mut values: Vec<T> = self.others(own).map(|voter| value(voter.id)).collect();
         values.sort_unstable();
+        // A majority is `own` and half of the number of voters, rounded down. The lowest value among these is the
+        // result.
         values.into_iter().rev().nth((self.voters.len() / 2).checked_sub(1)?)
     }
 
@@ -190,6 +192,7 @@ impl Marker {
     ) -> Option<Offset> {
         let acked = |id| acks.iter().filter(|ack| ack.0 == id).map(|ack| ack.1).max();
         let others = self.of_majority(own, acked).unwrap_or(Some(durable))?;
+        // `of_majority` counts the primary as a member of the majority, so its own disk limits the offset too.
         Some(others.min(durable)).filter(|&offset| offset > term_start)
     }
 }

@@ -181,7 +181,9 @@ impl Quorum {
             Change::Remove(id) if marker.voter(*id).is_none() => {
                 return Err(ChangeError::UnknownVoter);
             }
-            // If the marker reaches only the removed voter, that voter refuses its vote to all others.
+            // If the marker reaches only the removed voter, that voter refuses its vote to all others. The remaining
+            // voters that are in sync must therefore be a majority of the old group, which is impossible in a group of
+            // 2.
             Change::Remove(id)
                 if marker.voters.len() > 2
                     && 2 * marker.others(*id).filter(is_in_sync).count() <= marker.voters.len() =>
@@ -221,6 +223,7 @@ impl Quorum {
             return;
         };
         match &response.body {
+            // The invitation has reached this server itself, so the user has listed its address.
             ResponseBody::Nothing if response.from == change.sender.id => {
                 (learner.voter.id, learner.has_joined) = (response.from, true);
                 learner.progress_at = host.now();
@@ -257,10 +260,12 @@ impl Quorum {
         let now = host.now();
         let facts = host.facts();
         let is_bootstrap = matches!(change.change, Change::Bootstrap { .. });
+        // The primary has left the mode, and `LOSSLESS DISABLE` only waits for the other voters to follow.
         if self.vote.is_none() && !is_bootstrap {
             return self.check_departure(now).map(|()| self.departure.is_none());
         }
         let is_late = |one: &&Learner| {
+            // `LOSSLESS ADD` fails sooner if connections to the server fail and it has never responded.
             let is_absent = one.has_failed && !one.has_joined && !is_bootstrap;
             now.since(one.progress_at) > if is_absent { CONNECT_TIMEOUT } else { STEP_TIMEOUT }
         };
@@ -274,6 +279,7 @@ impl Quorum {
         let Some(marker) = self.marker(&facts) else {
             return self.create_group(host, &facts, change).map(|()| false);
         };
+        // Only one change of the voters may be uncommitted. Majorities that are 2 changes apart need not overlap.
         if facts.commit <= marker.at {
             return Ok(false);
         }
@@ -286,11 +292,13 @@ impl Quorum {
             self.append_marker(host, Marker { is_final, voters, ..Marker::clone(&marker) });
             return Ok(false);
         }
+        // A member is in sync only after it has reported that it can vote, which requires its vote file.
         let has_file = |learner: &Learner| {
             let state = self.voter_state(now, &facts, learner.voter.id);
             marker.voters.contains(&learner.voter)
                 && matches!(state, VoterState::Primary | VoterState::InSync)
         };
+        // `LOSSLESS DISABLE` is not complete with the commit of its marker, but with the departure of the voters.
         Ok(!is_final && change.learners.iter().all(has_file))
     }
 
@@ -383,6 +391,7 @@ impl Quorum {
     ) -> Result<Option<Vec<Voter>>, ChangeError> {
         let mut voters = marker.voters.clone();
         if change.is_disable() {
+            // The first voter of a final marker is its author.
             voters.sort_by_key(|voter| voter.id != change.sender.id);
         }
         if let Change::Remove(id) = change.change {
@@ -394,9 +403,13 @@ impl Quorum {
         };
         let new = &learner.voter;
         let is_former = |voter: &Voter| voter.address == new.address && voter.id != new.id;
+        // A new voter must have caught up, or it could delay commits. A voter that only changes its address already
+        // counts.
         if !learner.has_joined || marker.voter(new.id).is_none() && !learner.is_ready(facts) {
             return Ok(None);
         }
+        // A server that has lost its data returns with a new ID. This marker then only removes the former ID, and the
+        // next one adds the new ID, because a marker may change only one voter.
         if let Some(known) = voters.iter_mut().find(|voter| voter.id == new.id) {
             known.address = new.address.clone();
         } else if let Some(at) = voters.iter().position(is_former) {
@@ -406,6 +419,7 @@ impl Quorum {
         } else {
             return Err(ChangeError::Size(voters.len() + 1));
         }
+        // The primary never removes itself, which it would do if another server responded at its recorded address.
         Ok(Some(voters).filter(|voters| {
             self.vote.is_some_and(|own| voters.iter().any(|one| one.id == own.id))
         }))

@@ -40,6 +40,7 @@ impl Quorum {
         let own = marker.voter(vote.id).filter(|_| self.is_healthy(now, &facts));
         let own = own.ok_or(ChangeError::Unfit)?;
         let answer_time = Millis(self.settings.election_timeout.0 / 2);
+        // Until the pre-votes have had time to return, a running voter with newer data would look like a lost one.
         if self.follower.polled_since.is_none_or(|at| now.since(at) < answer_time) {
             return Err(ChangeError::Unsettled("this server is still querying the other voters"));
         }
@@ -151,6 +152,7 @@ impl Quorum {
         let own = self.durable_marker(&host.facts()).filter(|own| own.is_sibling_of(theirs))?;
         // Neither group has any of the other's writes.
         let shared = Position::default();
+        // The group ID breaks ties, so that both servers reach the same result.
         if (own.recovered_at, own.group) > (theirs.recovered_at, theirs.group) {
             return Some(ResponseBody::Replaced(shared));
         }
@@ -173,6 +175,8 @@ impl Quorum {
         address: &HostPort,
         recovered: Position,
     ) {
+        // The fence makes the position final, and the comparison must precede the reset, after which the marker no
+        // longer counts.
         self.fence(host, "LOSSLESS RECOVER has replaced its group");
         let is_ahead = self.position(&host.facts()) > recovered;
         self.replaced = self.vote.map(|vote| (vote.group, recovered));

@@ -93,6 +93,8 @@ impl Quorum {
         let target = target.ok_or(SwitchoverError::NotInSync)?;
         host.log(format!("Switching over to {}", target.address));
         host.pause(true);
+        // The time is read after the pause has taken effect, so that a lease beyond it covers every command that has
+        // run.
         let paused_at = host.now();
         let deadline = Millis(paused_at.0.saturating_add(timeout.unwrap_or(TIMEOUT).0));
         if let Role::Leader(leader) = &mut self.role {
@@ -158,8 +160,12 @@ impl Quorum {
         let Some(Switchover { target, paused_at, deadline }) = leader.switchover.clone() else {
             return;
         };
+        // With the entire log committed and the lease confirmed, no held reply is dropped. With the entire log on the
+        // target, no voter refuses it because of its position.
         let is_complete = facts.commit >= facts.end && acked(facts, target.id) >= Some(facts.end);
         if is_complete && leader.confirmed > paused_at {
+            // The resignation precedes the request, because the target's election does not wait for this primary's
+            // lease.
             self.resign(host, true);
             self.paused_until = Some(host.now() + self.settings.stall_timeout());
             self.send(host, &target, self.term(), RequestBody::TakeOver);
