@@ -201,6 +201,8 @@ impl Failover {
     pub fn is_due(&self, now: Millis, end: Offset, replicas: &[Candidate<'_>]) -> bool {
         let State::WaitForSync { request, until, absent_since } = &self.state else { return false };
         let mut eligible = replicas.iter().filter(|replica| request.admits(replica)).peekable();
+        // The first case starts or stops the absence timer. The next two are expired timers, and the last starts the
+        // switchover.
         eligible.peek().is_none() != absent_since.is_some()
             || absent_since.is_some_and(|since| now.since(since) >= ABSENCE_MAX)
             || until.is_some_and(|until| until <= now)
@@ -241,6 +243,8 @@ impl Failover {
         let State::InProgress { since, is_request_sent, .. } = &mut self.state else { return };
         match step {
             PromotionStatus::Requested => *is_request_sent = true,
+            // Once the request is sent, the target may be the primary, so restoring this node's role could create a
+            // second one. The link repeats the request instead.
             PromotionStatus::Unreachable if *is_request_sent || now.since(*since) < ABSENCE_MAX => {
             }
             PromotionStatus::Unreachable => self.abort_with("Failover target is unreachable"),

@@ -136,6 +136,8 @@ impl History {
         let Request::Continue { replid, from } = request else {
             return Decision::FullResync(FullReason::Requested);
         };
+        // The secondary ID is valid only up to the branch point. A replica beyond it has writes that this node never
+        // received.
         let shared = self.second_offset.is_some_and(|at| from <= at) && replid == self.replid2;
         if replid != self.replid && !shared {
             return Decision::FullResync(FullReason::UnknownHistory);

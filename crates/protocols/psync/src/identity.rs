@@ -113,6 +113,8 @@ impl PeerIdentity {
     /// address, for example after a disk replacement.
     pub(crate) fn is_replaced_by(&self, other: &PeerIdentity) -> bool {
         let differs = |local: Option<RunId>, remote| local.is_some() && remote != local;
+        // A different node of the same group is the result of a failover behind one address. A field that this peer did
+        // not report proves nothing.
         differs(self.node, other.node) && differs(self.group, other.group)
     }
 

@@ -150,7 +150,8 @@ pub enum Action {
     },
     /// Stop retaining the log for this connection, because the replica's other connection receives the stream.
     ForgetStream(ReplicaId),
-    /// Set a snapshot point and start a scan, then call `handle_cut`. Force a SELECT in the log at that point.
+    /// Set a snapshot point and start a scan, then call `handle_snapshot_started`. Force a SELECT in the log at that
+    /// point.
     StartSnapshot {
         /// The ID of the snapshot scan.
         scan: SnapshotScanId,
@@ -367,6 +368,7 @@ impl Primary {
         }
         let text = format!("Connection with replica {} lost.", link.name());
         self.actions.push_back(Action::Log(Level::Warning, text));
+        // The replica cannot use its snapshot without the stream of the main channel, so the transfer stops too.
         if link.state == State::Buffering
             && let Some(snapshot) = link.info.snapshot
         {
@@ -422,6 +424,7 @@ impl Primary {
 
     /// Requests an acknowledgement from the replicas (WAIT). Requests made before the driver polls are coalesced.
     pub fn request_acks(&mut self) {
+        // A chained node must not append to its primary's stream, because its offsets would no longer match.
         if !self.ack_requested && !self.chained && !self.replica_ids().is_empty() {
             self.ack_requested = true;
             self.actions.push_back(Action::AppendGetAck);
@@ -455,6 +458,7 @@ impl Primary {
             State::Sending { progress, .. } => progress,
             State::AwaitAck { since, .. } => since,
             State::AwaitMain { since, .. } => return Some(since + self.settings.main_wait),
+            // A replica that used SYNC sends no ACKs, so it never times out once it is online.
             State::Online { acked_at, .. } if !link.legacy => acked_at,
             _ => return None,
         };

@@ -384,7 +384,10 @@ impl Replica {
     pub fn wants_bytes(&self) -> bool {
         match self.state {
             State::Idle | State::Waiting { .. } => false,
+            // With a single connection, the stream waits in the socket during the load. In a dual-channel sync, the
+            // replica buffers it.
             State::Loading { .. } if self.main_channel.is_none() => false,
+            // The decoder still has input, and its buffer does not count toward `buffer_bytes_max`.
             _ if self.pending.is_empty() && self.has_compressed_backlog() => false,
             _ => self.pending.bytes() < self.settings.buffer_bytes_max,
         }
@@ -471,6 +474,8 @@ impl Replica {
 
     /// Runs the timers that are due at `now`.
     pub fn handle_timeout(&mut self, now: Millis) {
+        // While buffered bytes are being applied, the driver may not read the socket, so the idle time is no evidence
+        // about the primary.
         let idle = !self.has_pending() && now.since(self.last_io) >= self.idle_timeout();
         match &mut self.state {
             State::Waiting { until } if *until > now => {}
@@ -540,6 +545,7 @@ impl Replica {
                     None => Some(input.to_vec()),
                 };
                 let bytes = bytes.ok_or_else(|| Fault::Protocol("an invalid frame".to_owned()))?;
+                // New bytes must not overtake those that were buffered during the load.
                 if self.is_link_up() && self.pending.is_empty() {
                     return self.take_stream(bytes);
                 }
@@ -554,6 +560,8 @@ impl Replica {
     }
 
     fn enter_online(&mut self, now: Millis, peer: Option<PeerIdentity>) {
+        // Epochs are comparable only within one group. `Persist` precedes the stream, so that a node that restarts
+        // after applying it still refuses the primary of an older epoch.
         if let (Some(local), Some(peer)) = (&mut self.settings.identity, peer)
             && peer.group == Some(local.group)
             && let Some(epoch) = peer.epoch
@@ -567,6 +575,8 @@ impl Replica {
         self.last_fault = None;
         self.online_since = now;
         self.online_replid = self.resume.map(|resume| resume.replid);
+        // The primary has no durable offset for a new link, so a voter reports the first one without waiting for
+        // GETACK.
         self.pending_fack = self.settings.voter.map(|_| Offset(0));
         self.last_io = now;
         let last_ack = LastAck { offset: self.received, at: now };
@@ -595,6 +605,7 @@ impl Replica {
         }
         match self.state {
             State::Idle | State::Waiting { .. } => {}
+            // The driver has a staging dataset only after the header of the payload has led to `StartSnapshot`.
             State::Transfer { phase: Phase::Payload { .. }, .. } | State::Loading { .. } => {
                 self.actions.push_back(Action::AbortSnapshot);
                 self.actions.push_back(Action::Disconnect { reason: reason.to_owned() });
@@ -611,6 +622,8 @@ impl Replica {
         if let Some(durable) = self.durable {
             // FACK, as in Redis 7.2. Older versions ignore everything after the first offset.
             let durable = durable.min(applied);
+            // Commits wait for a voter, so it reports any further durable byte. Another replica owes a FACK only until
+            // it has covered the last GETACK.
             self.pending_fack = match self.settings.voter {
                 Some(_) => Some(durable + 1),
                 None => self.pending_fack.filter(|&pending_fack| pending_fack > durable),

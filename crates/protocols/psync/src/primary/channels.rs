@@ -164,9 +164,13 @@ impl Primary {
         }
         self.actions.push_back(Action::Send(id, format!("+CONTINUE {replid}\r\n").into_bytes()));
         self.actions.push_back(Action::StartStream { id, from });
+        // The snapshot channel releases the log only after the main channel has started at `from`. The backlog alone
+        // may no longer reach back that far.
         self.actions.push_back(Action::ForgetStream(snapshot));
         let name = self.name(id);
         self.notice(format!("Streaming to replica {name} during its dual-channel sync"));
+        // The snapshot channel closes when it has sent the snapshot and the stream has been requested, in either order.
+        // `handle_snapshot_sent` handles the other order.
         if has_sent {
             self.end_snapshot_link(now, snapshot);
         }

@@ -31,6 +31,7 @@ impl Primary {
         made: Result<Offset, Box<dyn Error>>,
         mark: RunId,
     ) {
+        // The scan has been canceled if all of its replicas have disconnected in the meantime.
         let Some(scan) = self.scans.get_mut(&id) else { return };
         let offset = match made {
             Ok(offset) => offset,
@@ -94,12 +95,16 @@ impl Primary {
         let Some(State::Sending { scan, offset, has_acked, .. }) = state else { return };
         let by_mark = self.is_by_mark(scan);
         let Some(link) = self.links.get_mut(&id) else { return };
+        // The snapshot channel retains the log until the replica requests the stream on its main channel.
         if link.info.is_for_snapshot && link.main.is_none() {
             link.state = State::AwaitMain { offset, since: now };
         } else if link.info.rdb_only {
+            // Leaving `Sending` first keeps `handle_closed` from logging an aborted transfer.
             link.state = State::AwaitMain { offset, since: now };
             return self.end_snapshot_link(now, id);
         } else if by_mark && !has_acked {
+            // A Redis replica looks for the EOF marker only at the end of what it has read, so no stream byte may
+            // follow the marker until the replica has acknowledged the snapshot.
             link.state = State::AwaitAck { offset, since: now };
             let name = link.name();
             self.notice(format!(
@@ -107,6 +112,7 @@ impl Primary {
                  REPLCONF ACK"
             ));
         } else {
+            // Without an ACK, the replica may still be loading, and must not count for WAIT.
             let acked = if has_acked { offset } else { Offset(0) };
             link.state = State::Online { acked, acked_at: now };
             self.start_stream(id, offset);
@@ -144,6 +150,8 @@ impl Primary {
             marks &= link.info.eof;
         }
         let enough = self.settings.diskless_max_replicas;
+        // Only a diskless snapshot waits for more replicas. One replica without support for EOF markers makes it
+        // disk-based.
         let delayed = self.settings.diskless && marks && (enough == 0 || count < enough);
         let delay = if delayed { self.settings.diskless_delay } else { Millis(0) };
         Some((oldest + delay).max(self.scan_not_before))

@@ -121,6 +121,8 @@ impl Primary {
             self.actions.push_back(Action::Log(Level::Warning, text));
             return PsyncOutcome::Error(OptionError::NotAnInteger.to_string());
         };
+        // This precedes the check of the backlog, because the snapshot channel retains the stream from the requested
+        // offset.
         if self.join_channels(now, id, request) {
             return PsyncOutcome::Accepted;
         }
@@ -328,6 +330,8 @@ impl Primary {
             }
             State::Sending { progress, offset, has_acked, .. } => {
                 *progress = now;
+                // The replica can load the snapshot and acknowledge it before the driver reports the end of the
+                // transfer.
                 *has_acked |= reported == *offset;
             }
             _ => {}

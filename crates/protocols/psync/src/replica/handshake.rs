@@ -226,6 +226,8 @@ impl Replica {
             // An earlier request may have promoted the target, and its reply may have been lost.
             let has_before = times > 1 && line.ends_with(b"can't be sent to a master.");
             let takes = has_before || line.starts_with(b"+");
+            // The epoch is not advanced if the target was already the primary when it reported it, or in a passive
+            // region, where a promotion starts no epoch.
             if takes
                 && !has_before
                 && self.settings.region == RegionRole::Active
@@ -306,6 +308,9 @@ impl Replica {
             let local = position(known.group, known.epoch, local_replid, applied);
             // New writes may have raised the primary's offset since it was refused, but the lost data is still missing.
             let is_behind = local.supersedes(&remote) || self.refused_since.is_some();
+            // The group is that of the last link and the epoch is no higher, so no failover explains the missing data.
+            // This check and the previous one also apply after a user's REPLICAOF, because the primary has changed
+            // since that command.
             if is_same && peer.epoch <= known.epoch && is_behind {
                 return lost_data(offset);
             }
@@ -330,7 +335,10 @@ impl Replica {
             ..remote
         };
         match compare(&local, &started) {
+            // Only a primary that has restarted from a file is refused. A promoted one may have missed the last writes
+            // of its predecessor.
             Relation::Ahead => peer.reloaded.and_then(lost_data),
+            // Within one group, this means that the primary started empty.
             Relation::Unrelated => lost_data(offset),
             // If the local epoch is older, this node may have writes that no other node ever received.
             Relation::Behind | Relation::Equal | Relation::Diverged => None,

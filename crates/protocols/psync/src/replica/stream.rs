@@ -21,6 +21,7 @@ impl Replica {
         if !self.has_pending() {
             return false;
         }
+        // The decoder gets no further block until it has used up its input, which bounds its buffer.
         let piece = if self.has_compressed_backlog() { None } else { self.pending.pop() };
         if let Err(fault) = self.take_stream(piece.unwrap_or_default()) {
             self.fail(now, &fault);
