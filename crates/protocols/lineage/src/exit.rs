@@ -82,6 +82,9 @@ impl Evidence {
         let is_recent = |report: &Report| self.is_within(report.requested_at, AGE_MAX);
         let Some(latest) = self.latest.filter(is_recent) else { return false };
         let lag_bytes = latest.offset.0.saturating_sub(offset.0);
+        // A replica that is behind the latest report still counts if the lag is small, that report was requested just
+        // before the exit, and the replica had reached the report before it. The last condition excludes a stalled
+        // replica.
         let is_ordinary_lag = lag_bytes <= LAG_BYTES_MAX
             && self.is_within(latest.requested_at, LAG_MAX)
             && self.previous.filter(is_recent).is_some_and(|previous| offset >= previous.offset);

@@ -15,9 +15,11 @@ pub fn end(
 ) -> Option<Millis> {
     let index = needed.checked_sub(1)?;
     let mut starts: Vec<Millis> = starts.flatten().collect();
+    // Too few voters have ever granted a lease, so it counts as expired.
     if index >= starts.len() {
         return Some(Millis(0));
     }
+    // The primary's lease ends with the oldest of the `needed` most recent ones.
     let (_, start, _) = starts.select_nth_unstable_by(index, |one, other| other.cmp(one));
     Some(*start + duration)
 }

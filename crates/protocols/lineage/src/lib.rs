@@ -73,10 +73,13 @@ pub fn compare(first: &Position, second: &Position) -> Relation {
     if !first.is_related_to(second) {
         return Relation::Unrelated;
     }
+    // The shared prefix ends at the shorter offset, or earlier if a node has branched into a history that the other
+    // does not have. The result depends on which nodes have bytes beyond it.
     let limits = [first.end_of_shared_history(second), second.end_of_shared_history(first)];
     let shared = limits.into_iter().flatten().fold(first.offset.min(second.offset), Offset::min);
     match (first.offset > shared, second.offset > shared) {
         (false, false) => Relation::Equal,
+        // Additional bytes of a node that has missed a promotion are writes of a replaced primary, so it is not ahead.
         (true, false) if !first.predates(second) => Relation::Ahead,
         (false, true) if !second.predates(first) => Relation::Behind,
         _ => Relation::Diverged,
@@ -104,6 +107,7 @@ impl Position {
     /// Returns whether this node has missed a promotion in the group of `other`. Its offset may then count writes that
     /// the group has discarded.
     pub fn predates(&self, other: &Position) -> bool {
+        // A node that has the history of `other` has not missed its promotion, even if it reports a lower epoch.
         self.is_in_group_of(other) && self.epoch < other.epoch && !self.includes(other.replid)
     }
 
@@ -125,6 +129,7 @@ impl Position {
     }
 
     fn is_related_to(&self, other: &Position) -> bool {
+        // Without a common replication ID, offsets are comparable only if both histories continue those of one group.
         let continues_group = !self.is_from_scratch && !other.is_from_scratch;
         other.includes(self.replid)
             || other.includes(self.previous_replid)

@@ -52,6 +52,8 @@ pub fn replaces_primary(replica: &Dataset, primary: &Dataset, stage: Stage) -> b
             replica.position.supersedes(&primary.position.at_branch())
         }
         (Relation::Diverged, Stage::Serving) => replica.position.supersedes(&primary.position),
+        // The primary started empty, so everything that it has was written since. As with diverged histories, these
+        // writes do not count while it is starting, and count against the replica's data while it is serving.
         (Relation::Unrelated, Stage::Starting) if primary.position.is_from_scratch => {
             replica.size > 0
         }
