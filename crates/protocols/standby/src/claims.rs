@@ -71,6 +71,8 @@ impl Claims {
     pub fn handle_record(&mut self, offset: Offset, change: &SlotChange) {
         if !change.released.is_empty() {
             self.released_at = Some(offset);
+            // The keys of the released slots are about to be deleted, so an earlier claim would own an incomplete copy.
+            // A claim at a later offset means that the source has regained the slot.
             for claim in self.pending.iter_mut().filter(|claim| claim.offset <= offset) {
                 claim.slots = claim.slots.without(&change.released);
             }

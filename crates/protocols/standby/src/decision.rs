@@ -107,12 +107,15 @@ pub fn decide(local: &Report, source: &Report) -> Result<SyncPlan, Refusal> {
     let is_prefix = local.is_prefix_of(source);
     if source.state.is_passive {
         // During a switchover, the old region is passive before the new one has its last writes.
+        // A passive source is therefore accepted while it has further bytes, or the link that delivers them is still
+        // up.
         let has_more = local.link.is_up || local.offset < source.offset;
         return if is_prefix && has_more { Ok(SyncPlan::Continue) } else { Err(Refusal::Passive) };
     }
     // A source has generation 0 until its first passive region is attached.
     let generation = source.state.generation.max(1);
     let is_same_group = local.identity.group == source.identity.group;
+    // This check precedes the comparison of the data, because a replaced region can still be ahead in the same history.
     if generation < local.state.highest && !local.state.may_discard {
         return Err(Refusal::OlderGeneration { local: local.state.highest, remote: generation });
     }
@@ -125,14 +128,18 @@ pub fn decide(local: &Report, source: &Report) -> Result<SyncPlan, Refusal> {
     if local.state.may_discard {
         return Ok(SyncPlan::Discard);
     }
+    // From here on, a sync would drop local data without consent. That is allowed only if the data came from this
+    // generation of the source, and a failover in the source's region explains why the source no longer has it.
     let has_followed = local.state.generation == generation;
     if !has_followed {
         return Err(Refusal::Diverged);
     }
+    // The local history has branched off the source's current one, so the source is the primary from before a failover.
     if is_same_group && local.history.replid2 == source.history.replid {
         return Err(Refusal::Replaced);
     }
-    // A history that has no predecessor started with an empty dataset.
+    // A history that has no predecessor started with an empty dataset, and a reloaded one with a file that may be too
+    // old. Either is a restart that has lost data. Any other history started with a promotion.
     let started_behind = source
         .history
         .second_offset

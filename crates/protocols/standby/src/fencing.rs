@@ -43,6 +43,8 @@ impl FenceRequest {
             && other.state.is_regional();
         let is_follower = other.history.replid == local.history.replid;
         let is_probe = self == FenceRequest::Probe;
+        // An unrelated server or this node itself needs no fence. Neither does a probed server with this node's
+        // history, which is in this region or replicates from it.
         if !is_counterpart || is_probe && is_follower {
             return FenceStep::Done;
         }
@@ -50,6 +52,7 @@ impl FenceRequest {
             // A failover can make the replica of an active region its primary.
             return if other.state.is_passive { FenceStep::Done } else { FenceStep::Send(self) };
         }
+        // The server has seen a later promotion, so it is this region that has been replaced.
         if other.state.highest > local.state.generation {
             return FenceStep::Change(local.state.fenced(other.state.highest));
         }

@@ -17,10 +17,12 @@ impl Progress {
     pub fn add(&mut self, at: Millis, offset: Offset, applied: Offset) {
         // A failover of the source can lower the offset.
         self.samples.retain(|&(_, earlier)| earlier <= offset.max(applied));
+        // The newest sample is replaced, because the oldest ones are reached next and bound the lag.
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_back();
         }
         self.samples.push_back((at, offset));
+        // The last sample that has been reached remains, because `lag` measures from it.
         while self.samples.get(1).is_some_and(|&(_, next)| next <= applied) {
             self.samples.pop_front();
         }
