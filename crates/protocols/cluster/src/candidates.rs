@@ -52,6 +52,7 @@ impl Cluster {
             return false;
         };
         let age = now.since(since);
+        // As in Redis, the time that it takes to detect the failure does not count toward the age.
         let age = if age > *node_timeout { age.since(*node_timeout) } else { age };
         age.0
             <= replica_ping_period.0.saturating_add(node_timeout.0.saturating_mul(*validity_factor))
@@ -96,6 +97,8 @@ impl Cluster {
             |position: &Position| position.offset > position.branch_offset.unwrap_or_default();
         let replicas = self.replicas(primary.id).map(Node::position).filter(has_writes);
         let mut members: Vec<Position> = replicas.chain([primary.position()]).collect();
+        // The history of a primary that has restarted with less data is not that of the shard. It would cap the offsets
+        // of the replicas that have the lost writes.
         if self.replicas(primary.id).any(|other| self.must_replace(other, primary)) {
             members.retain(|member| member.replid != primary.position().replid);
         }

@@ -28,6 +28,7 @@ impl Cluster {
         if peer.role != role && (releases_import || !predates_promotion) {
             let before = std::mem::replace(&mut peer.role, role);
             let slots = std::mem::take(&mut peer.slots);
+            // A vote to replace the node applied to its previous role, and must not block the next failover.
             peer.voted = None;
             self.reassign_to_new_primary(header.primary, &slots.and(&header.slots));
             match (before, role) {
@@ -125,6 +126,8 @@ impl Cluster {
         } else {
             peer.primary().and_then(|id| self.node(id))
         };
+        // Most headers repeat the known slots. An unclaimed slot is still listed for its owner, so a renewed claim to
+        // it does not show as a difference.
         let is_news =
             |known: &Node| known.slots != header.slots || header.slots.meets(&self.unclaimed);
         if known.is_some_and(is_news) || !self.inherited_by(peer).is_empty() {
@@ -201,10 +204,13 @@ impl Cluster {
     /// Applies the claim of another node, `claimant`, to exactly the slots in `claimed`.
     fn apply_claims(&mut self, now: Millis, claimant: NodeId, claimed: &SlotSet) {
         let claimed = &claimed.without(&self.defended_against(now, claimant));
+        // These 2 calls can raise this node's epoch, so that it retains its slots in the comparison below.
         self.reclaim_imported(now, claimant, claimed);
         self.override_stale_claim(now, claimant, claimed);
         let Some(node) = self.node(claimant) else { return };
         let epoch = node.epoch;
+        // A successor does not claim the granted slots of its predecessor. They are assigned to it anyway, and remain
+        // unclaimed so that the target's claim is accepted.
         let withheld = self.inherited_by(node).without(claimed);
         let claimed = &claimed.or(&withheld);
         let mine = self.my_primary().map(|primary| primary.id);
@@ -212,6 +218,8 @@ impl Cluster {
         // A claim from before a grant comes from a source that has been replaced.
         let outdated = self.recorded_slots(|grant| grant.above > epoch && grant.target != claimant);
         let granted = self.granted_up_to(epoch).and(&self.myself.slots);
+        // These slots go to the claimant even if their owner's epoch is not lower: the owner has stopped claiming them,
+        // or is this node and has granted them.
         let yielded = unclaimed.without(&outdated).or(&granted);
         let mut taken = claimed.clone();
         let mut lost = SlotSet::default();
@@ -232,9 +240,13 @@ impl Cluster {
         self.note_missed_import(claimant, &taken);
         let Some(node) = self.node_mut(claimant) else { return };
         node.slots = node.slots.or(&taken);
+        // Slots that the claimant no longer claims stay listed for it until their new owner's claim arrives.
+        // Unassigning them would take the cluster down in the meantime.
         let given_up = node.slots.without(claimed);
         self.unclaimed = unclaimed.without(&taken).or(&given_up).or(&withheld);
         self.close_grants();
+        // The keys of a lost slot are deleted, unless a key-by-key migration may have left their only copy on this
+        // node. This must precede the removal of the migrations below, which `strand` reads.
         let reopened = self.reopen_imports(now, claimant, &lost);
         let stranded = self.strand(claimant, &lost.without(&reopened)).or(&reopened);
         self.mark_seized(&lost.without(&stranded));
@@ -248,6 +260,7 @@ impl Cluster {
         // A replica would discard the keys of stranded slots in its full sync.
         let is_bare = stranded.is_empty()
             && self.my_primary().is_some_and(|primary| primary.slots.is_empty());
+        // A claimant that has exactly the lost slots has replaced this shard's primary, so the setting does not apply.
         let may_move = self.settings.replicas_may_move || lost.len() == claimed.len();
         // The voters of a lossless shard stay in it, and their ledger can win the slots back.
         let may_move = may_move && !self.has_lossless_primary();
@@ -306,6 +319,7 @@ impl Cluster {
             && peer.is_primary()
             && peer.epoch == self.myself.epoch
             && self.myself.id < id;
+        // A new epoch on a replaced primary could exceed that of its successor. A later heartbeat repeats this check.
         if collide && !self.may_be_replaced(now) {
             self.raise_epoch(now);
             let epoch = self.myself.epoch;

@@ -63,6 +63,8 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&id).filter(|_| self.shard_role.is_some()) else {
             return;
         };
+        // Without versions, only the header can list all slots of the shard. That of a lossless primary does so only
+        // while it matches the ledger.
         let is_complete = header.primary.is_none() && (peer.ledger_owns || !peer.is_lossless);
         let reported = theirs
             .map(|all| all.slots(|_| true))
@@ -106,6 +108,7 @@ impl Cluster {
     pub(crate) fn find_superseded(&mut self) {
         let slots = self.ledger().map_or_else(SlotSet::default, |ledger| {
             let each = self.reports().map(|(peer, _)| {
+                // The own version must be lower and known. Version 0 leads to a contest instead.
                 ledger.versions.compare(&ledger.owned, &peer.versions, |own, theirs| {
                     (1..theirs).contains(&own)
                 })
@@ -140,6 +143,8 @@ impl Cluster {
             earlier = earlier.or(&self.claims_of(peer));
         }
         earlier = earlier.and(&ledger.owned);
+        // A recorded contest ends only for the slots that the other shard now omits from its report. Without a report,
+        // that shard may still serve them.
         if !earlier.is_empty() {
             let of_shard = self
                 .reports()
@@ -209,6 +214,8 @@ impl Cluster {
             return SlotSet::default();
         }
         let slots = mine.slots.without(&self.unclaimed).without(&self.granted_up_to(u64::MAX));
+        // With a lease, this shard cannot have been absent. Without one, it defends only the slots of a lost lossless
+        // shard.
         if is_new || !self.may_be_replaced(now) {
             slots
         } else {

@@ -190,6 +190,7 @@ impl Cluster {
             let patience = round.patience + round.patience;
             return self.begin_round(now, patience);
         }
+        // The primary's exit is reported at once, because it lets the voters disregard its lease.
         if now.since(round.asked.max(round.progressed)) >= VOTE_RETRY_INTERVAL
             || has_exited && !round.reported_exit
         {
@@ -232,6 +233,7 @@ impl Cluster {
         // The age of the data is no reason to prefer a primary that is known to have less.
         let is_needed =
             self.has_primary_lost_data() || primary.has_failed() && self.has_recent_data(now);
+        // A manual failover overrides the conditions that only restrict automatic ones.
         is_ordered || is_needed && !self.settings.no_failover && !self.is_unfit()
     }
 
@@ -304,6 +306,8 @@ impl Cluster {
         let can_win = self.can_win(now);
         let quorum = self.quorum();
         let Some(Election { at, round: Some(round), .. }) = &mut self.election else { return };
+        // A vote repeats the epoch of its request. One from an earlier round does not count, because the voter may have
+        // given the current epoch to another replica.
         let counts = can_win && round.epoch == header.current_epoch;
         if !counts || !self.peers.get(&from).is_some_and(Node::is_voter) {
             return;

@@ -52,7 +52,7 @@ impl Cluster {
         self.facts.is_linked || has_missed_writes || !primary.exit.was_keeping_up(offset)
     }
 
-    /// Tells the replicas the final offset of this primary, whose process is about to exit.
+    /// Sends the replicas the final offset of this primary, whose process is about to exit.
     pub fn handle_stopping(&mut self, now: Millis) {
         let id = self.myself.id;
         self.send_state_to(now, |peer| peer.follows(id));
@@ -78,6 +78,8 @@ impl Cluster {
         let Some(peer) = self.peers.get(&id).filter(|peer| self.acts_on_exit_of(peer)) else {
             return;
         };
+        // Without proof of an exit, this collects the 2 refusals that it takes: a working connection is reopened at
+        // once, and a failed attempt on a primary that was recently in contact is repeated after `REFUSAL_INTERVAL`.
         if self.has_exited(peer) {
             self.suspect(now, id);
             self.retry_deferred_votes(now);

@@ -53,6 +53,7 @@ impl Cluster {
             let is_sibling = |peer: &Node| peer.id == primary || peer.follows(primary);
             let has_sibling =
                 self.nodes().any(|peer| is_sibling(peer) && peer.health == Health::Fine);
+            // If no node of the suspect's shard is healthy, the monitor collects the reports instead.
             let monitor = self.view().monitor.filter(|_| !has_sibling);
             self.send_news(now, id, |peer| is_sibling(peer) || Some(peer.id) == monitor);
         }

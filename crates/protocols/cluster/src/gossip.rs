@@ -89,11 +89,12 @@ impl Cluster {
         Some(known.unwrap_or(unknown))
     }
 
-    /// Processes a summary from `sender`. If it matches, it says as much as gossip about every node would.
+    /// Processes a summary from `sender`. A matching one is equivalent to gossip about every node.
     pub(crate) fn process_summary(&mut self, sender: NodeId, theirs: Summary) {
         if self.view.get().is_none_or(|view| view.digest != theirs.digest) {
             return;
         }
+        // A node sends a summary only while it suspects no node, so a matching one withdraws its failure reports.
         if self.peers.get_mut(&sender).is_some_and(|peer| std::mem::take(&mut peer.has_reported)) {
             for peer in self.peers.values_mut().filter(|peer| !peer.has_failed()) {
                 peer.reports.remove(&sender);
@@ -145,6 +146,8 @@ impl Cluster {
             if let Some(sender) = sender.filter(|_| is_primary) {
                 self.take_report(now, sender, entry.id, is_down);
             }
+            // The sender is waiting for a reply from its own primary. Pinging that primary now starts this node's
+            // timeout early.
             if entry.ping_s > 0 && primary == Some(entry.id) {
                 self.ping_unless_pending(now, entry.id);
             }
@@ -153,6 +156,8 @@ impl Cluster {
                 let replied = Millis(u64::from(entry.pong_s) * 1000);
                 note_reply(peer, now, (self.facts.unix, replied), self.schedule.last_change);
             }
+            // Gossip can be outdated, so its address is used only if this node cannot reach the peer and the sender
+            // can.
             let has_moved = peer.health != Health::Fine
                 && !is_down
                 && !entry.flags.has(Flags::NO_ADDRESS)

@@ -49,6 +49,7 @@ impl Cluster {
     /// of this node.
     pub(crate) fn confirm(&mut self, id: NodeId, header: &Header) {
         let follows = header.primary == Some(self.myself.id);
+        // A source that withholds slots omits them from its header, but can still claim them later.
         let may_claim = |slots: &SlotSet| {
             header.marks.has(MessageFlags::WITHHOLDS) || slots.meets(&header.slots)
         };
@@ -75,6 +76,7 @@ impl Cluster {
         let Some(other) = self.node(claimant) else { return };
         let shard = self.shard_of(other);
         let epoch = other.epoch;
+        // A claim without a higher epoch cannot take the slots, so there is nothing to reclaim.
         if self.transfers.unconfirmed.is_empty() || self.myself.epoch >= epoch {
             return;
         }

@@ -73,6 +73,7 @@ impl Cluster {
         };
         if let Some(wait) = rejoins {
             self.health_state.not_before = self.health_state.not_before.max(now + wait);
+            // Only a primary with a replica can be replaced while it is cut off.
             if self.replicas(self.myself.id).next().is_some() {
                 self.health_state.is_joining = false;
             }
@@ -82,6 +83,8 @@ impl Cluster {
             && (is_covered || !self.settings.needs_all_slots)
             && !self.awaits_replica(now);
         let is_too_soon = self.myself.is_primary() && now < self.health_state.not_before;
+        // The cluster goes down at once. Only a primary's return to service waits, so that it can learn of a successor
+        // first.
         if is_up == self.health_state.is_up || is_up && is_too_soon {
             return;
         }
@@ -112,6 +115,7 @@ impl Cluster {
             let margin = (TICK.0 + timeout.0 / 16).min(timeout.0 / 4);
             let starts =
                 self.peers.values().filter(|peer| peer.is_voter()).map(|peer| peer.lease_start);
+            // This node is the remaining member of the majority.
             lineage::lease::end(starts, self.quorum() - 1, timeout.since(Millis(margin)))
         })
     }

@@ -198,6 +198,8 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let former = peer.inbound.replace(id).filter(|&former| former != id);
         if let Some(former) = former {
+            // The former connection is unbound first, because closing it would otherwise clear the new `inbound` of the
+            // node.
             if let Some(link) = self.links.get_mut(&former) {
                 link.end = End::Unknown;
             }

@@ -168,6 +168,8 @@ impl Cluster {
             self.find_contested();
             owned = owned.without(&self.withdraw_contested());
         }
+        // Other nodes accept a claim to slots that have an owner only under a higher epoch. Releasing slots needs no
+        // epoch.
         let gains = may_claim && (is_promotion || !owned.without(&before).is_empty());
         if gains {
             self.current_epoch =
@@ -184,6 +186,8 @@ impl Cluster {
                 format!("Claiming the slots of this lossless shard under configEpoch {epoch}"),
             );
         }
+        // Exported slots stay listed until the export is concluded, so that their clients wait instead of finding no
+        // owner.
         self.myself.slots = self.myself.slots.and(&ledger.retained());
         if gains || self.myself.slots != before {
             self.changed(UnsavedChanges::Critical);
@@ -193,6 +197,7 @@ impl Cluster {
     }
 
     fn follow_elected(&mut self, now: Millis, primary: NodeId) {
+        // If the primary is unknown, a later `reconcile` repeats this once the bus has introduced it.
         if self.myself.follows(primary) || !self.peers.contains_key(&primary) {
             return;
         }

@@ -530,6 +530,7 @@ impl Cluster {
             UnsavedChanges::Recoverable | UnsavedChanges::Epoch => {
                 self.save_again.is_none() && self.last_tick >= self.next_lazy_save
             }
+            // After a failed save, no message depends on this one, and `save_again` limits the rate of the retries.
             UnsavedChanges::Critical => !self.is_silent,
         };
         if is_due {
@@ -557,6 +558,7 @@ impl Cluster {
     /// Records that the contents returned by [`Cluster::file`] are durable.
     pub fn handle_saved(&mut self) {
         self.being_saved = UnsavedChanges::Nothing;
+        // The promotion may have happened after `file` returned the contents that are now durable.
         self.health_state.is_promotion_unsaved &= self.has_unsaved_critical_state();
         if std::mem::take(&mut self.dropped_replies) {
             // Redis does not repeat a ping on a connection, and considers a node failing until that ping gets a reply.

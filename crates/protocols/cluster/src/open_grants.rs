@@ -26,6 +26,7 @@ impl Cluster {
     /// Returns whether any successor of this node will have the grant of migration `name`, which was made before `since`.
     /// Otherwise pings the nodes that have not confirmed it.
     pub fn announce_grant(&mut self, now: Millis, name: RunId, since: Millis) -> bool {
+        // A ping that was sent after `since` has listed the grant, and the peer has saved that before its reply.
         let has_grant = |peer: &Node| peer.lease_start > Some(since);
         let voters = self.peers.values().filter(|peer| peer.is_voter() && has_grant(peer));
         let has_majority = voters.count() + 1 >= self.quorum();
@@ -106,6 +107,7 @@ impl Cluster {
             self.nodes().filter(|node| node.epoch >= grant.above || node.id == grant.target);
         let open =
             owners.fold(grant.slots.clone(), |open, node| open.without(&self.claims_of(node)));
+        // A later grant of a slot shows that the outcome of this one was decided.
         open.without(&self.recorded_slots(|later| later.above > grant.above))
     }
 

@@ -109,6 +109,7 @@ impl Cluster {
             return None;
         }
         let outbound = peer.outbound.and_then(|id| self.links.get(&id));
+        // The outbound connection is not open, or a ping on it is overdue although the peer has sent messages since.
         let is_broken = outbound.filter(|link| link.is_open).is_none_or(|link| {
             link.asked.front().is_some_and(|&at| is_old(at) && peer.last_received > Some(at))
         });

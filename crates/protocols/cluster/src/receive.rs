@@ -61,6 +61,8 @@ impl Cluster {
                     }
                     self.record_activity(now, id);
                     self.process_header(now, id, &header);
+                    // The rules and the offset need the send time of the ping that a PONG replies to. They precede
+                    // `process_body`, which removes that time from the link.
                     if let Body::Heartbeat { kind, extensions, .. } = &body {
                         self.process_history(now, link, &header, extensions);
                         self.process_rules(link, &header, *kind, extensions);
@@ -128,6 +130,8 @@ impl Cluster {
                 {
                     self.process_versions(id, header, &extensions);
                 }
+                // The grants and the role decide which claims are accepted, so they precede the slots. The reply to a
+                // ping is already queued, but `finish` puts the save of the grants ahead of it.
                 self.record_grants(&extensions);
                 self.process_role(now, id, header);
                 self.process_slots(now, id, header);
@@ -379,6 +383,8 @@ impl Cluster {
             _ => {}
         }
         if kind == Heartbeat::Pong {
+            // An unmarked PONG on an inbound connection is a broadcast. It does not show that the peer receives this
+            // node's pings.
             if !is_inbound || header.marks.has(MessageFlags::REPLY) {
                 self.record_pong(now, link, id, !header.marks.has(MessageFlags::NO_LEASE));
             }
@@ -390,6 +396,8 @@ impl Cluster {
             self.learn_own_address(link, kind);
             self.update_address(link, id, header);
             self.reply_to_ping(now, link);
+            // The sender gets no lease until the candidate has reported the result of its election, so request that
+            // now.
             if let Some(candidate) = self.possible_successor(now, id) {
                 self.ping_unless_pending(now, candidate);
             }

@@ -162,6 +162,7 @@ impl Cluster {
         let id = header.sender;
         let is_mine = self.myself.follows(id) && header.primary.is_none();
         let Some(primary) = self.peers.get(&id).filter(|_| is_mine) else { return };
+        // A linked replica has the primary's data. A manual failover or a lossless shard decides the role by itself.
         if self.facts.is_linked || self.order.is_some() || self.shard_role.is_some() {
             return;
         }
@@ -171,6 +172,8 @@ impl Cluster {
         }
         let local = self.myself.offset;
         let remote = header.offset;
+        // Without a stage, only the offsets can be compared, and only if this replica has received that primary's
+        // stream and no full sync has lowered the primary's offset.
         let is_behind = if stage_of(primary).is_some() {
             self.must_replace(&self.myself, primary)
         } else {

@@ -280,12 +280,15 @@ impl Routes {
             // A slot can still be marked as migrating after its migration has finished.
             OpenSlot::MigratingTo(_) => owner == Owner::Me || reads_here,
             OpenSlot::ImportingFrom(_) => {
+                // A replica tracks the imports of its primary, but serves only reads of READONLY clients from them.
                 self.primary.is_none() || access.kind == Kind::Read && client.reads_replicas
             }
         };
         // Shard channels stay on the owner until the migration finishes.
         let has_keys = access.kind != Kind::Channels;
         match self.open.get(&slot).filter(is_open) {
+            // As in Redis, MIGRATE is never redirected in an open slot, so that tools can move keys in either
+            // direction.
             Some(_) if access.kind == Kind::Migrate => return Ok(Route::Here),
             Some(OpenSlot::MigratingTo(node)) if has_keys => {
                 let (host, port) = self.redirect_address(*node, client);

@@ -24,6 +24,8 @@ impl Cluster {
             return SlotSet::default();
         }
         let due: SlotSet = self.lost.iter().filter(|&slot| !is_served(slot)).collect();
+        // A slot that is still served either waits for the routing table, or belongs to this shard again and must
+        // retain its keys.
         let has_returned = |slot: u16| {
             self.moves.contains_key(&slot)
                 || self.my_primary().is_some_and(|primary| primary.slots.contains(slot))

@@ -234,6 +234,8 @@ impl Cluster {
 
     /// Returns the next migration that this node must start or resume.
     pub fn next_task(&mut self) -> Option<MigrationTask> {
+        // A refusal makes the source raise its epoch, which it must not do while it may have been replaced. In a
+        // lossless shard, the ledger decides instead.
         let may_ask = self.shard_role.is_some() || !self.may_be_replaced(self.last_tick);
         let Transfers { known, unpublished, .. } = &mut self.transfers;
         let one = known.iter_mut().rev().find(|one| {
@@ -286,6 +288,7 @@ impl Cluster {
             return Err(MigrationStop::SlotsLost);
         }
         let is_fit = |id: &NodeId| self.peers.get(id).is_some_and(|peer| !peer.has_failed());
+        // After the grant, a failed target may have claimed the slots, so the source must wait for the outcome.
         if one.phase != Phase::Granted && !is_fit(&one.target) {
             return Err(MigrationStop::TargetFailed);
         }
@@ -516,6 +519,7 @@ impl Cluster {
         let mut granted = SlotSet::default();
         let mut gone = SlotSet::default();
         for (slots, above) in grants {
+            // An owner with an epoch above that of the grant has acquired its slots later.
             let is_void = |node: &&Node| node.epoch > above && node.id != self.myself.id;
             let elsewhere = self.nodes().filter(is_void);
             let void = elsewhere.fold(SlotSet::default(), |all, node| all.or(&node.slots));

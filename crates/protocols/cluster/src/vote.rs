@@ -49,6 +49,7 @@ impl Cluster {
         if let Some(primary) = primary.and_then(|id| self.peers.get_mut(&id)) {
             primary.shard_epoch = primary.shard_epoch.max(epoch);
         }
+        // This request replaces a deferred one of the same candidate.
         self.candidates.remove(&id);
         if !self.myself.is_voter() {
             return;
@@ -92,6 +93,8 @@ impl Cluster {
     /// Returns whether a vote request must wait, because the primary `id` may still hold a lease from this node.
     fn respects_lease(&self, now: Millis, id: NodeId, request: &Header) -> bool {
         let Some(primary) = self.peers.get(&id) else { return false };
+        // The request is forced in a manual failover, and if the primary has restarted with less data. An exit must be
+        // seen by both nodes, because the evidence of one can come from its own network path.
         let is_waived = request.marks.has(MessageFlags::FORCED)
             || request.marks.has(MessageFlags::EXITED) && self.has_exited(primary);
         let timeout = self.settings.node_timeout;
@@ -116,6 +119,8 @@ impl Cluster {
     fn may_vote(&self, now: Millis, id: NodeId, header: &Header) -> Result<(), VoteRefusal> {
         let failed = self.peers.get(&id).and_then(Node::primary).and_then(|id| self.peers.get(&id));
         let failed = failed.filter(|primary| primary.has_failed());
+        // The replica of a failed primary only has to supersede its own shard. Any other request is compared with the
+        // current epoch, as in Redis.
         let current = failed.map_or(self.current_epoch, |node| node.shard_epoch.max(node.epoch));
         let requested = header.current_epoch;
         if requested < current {
@@ -143,6 +148,8 @@ impl Cluster {
             let left = self.twice_the_timeout().since(now.since(voted));
             return Err(VoteRefusal::TooSoon(left));
         }
+        // The candidate has missed a change of ownership. Its new epoch would take those slots from their current
+        // owner.
         let is_newer = |node: &&Node| node.epoch > header.epoch && node.slots.meets(&header.slots);
         if let Some(owner) = self.nodes().find(is_newer) {
             return Err(VoteRefusal::NewerClaim {

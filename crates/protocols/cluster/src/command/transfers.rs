@@ -133,6 +133,8 @@ impl Cluster {
     /// were cancelled. A granted migration cannot be cancelled unless its target has failed.
     fn cancel(&mut self, only: Option<RunId>, imports: bool) -> usize {
         let has_failed = |id: &NodeId| self.peers.get(id).is_none_or(Node::has_failed);
+        // The target may already serve granted slots. A lossless source cannot cancel even after the target has failed,
+        // because the target's successor has the outcome in its ledger.
         let wanted = |one: &&Transfer| {
             only.is_none_or(|name| one.name == name)
                 && (one.phase != Phase::Granted
@@ -315,8 +317,11 @@ impl Cluster {
         if !is_done && (self.may_be_replaced(request.now) || self.holds_writes()) {
             return Value::Error(b"ERR This node may have been replaced".to_vec());
         }
+        // This node has no record of the migration if it has restarted or replaced the target. The source takes the
+        // slots back after a refusal, so every state that can still end in a claim gets an error that it retries.
         let Some((known, epoch)) = known.zip(epoch) else {
             let is_mine = |slots: &SlotSet| slots.without(&self.myself.slots).is_empty();
+            // The grant to the former primary has not been evaluated yet, or the resulting claim is not saved.
             let is_open = |slots| self.may_take_granted(slots) || is_mine(slots) && self.is_silent;
             let later = |node: &&Node| epoch.is_some_and(|above| node.epoch >= above);
             let claims = self.nodes().filter(later).map(|node| self.claims_of(node));
