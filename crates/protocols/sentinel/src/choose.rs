@@ -197,6 +197,8 @@ pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLim
     let may_hold_data = |candidate: &Candidate<T>| {
         !candidate.never_synced && candidate.unresponsive_for <= ABSENCE_MAX
     };
+    // While any node may have the data, a replica that never synced is not promoted. Otherwise an empty primary is
+    // better than none.
     let has_copy = bounds.may_have_data() || candidates.iter().any(may_hold_data);
     let awaits_replica = candidates.iter().any(|other| is_awaited(other, bounds));
     let is_recent = |candidate: &Candidate<T>| match candidate.link_down_for {
@@ -211,6 +213,7 @@ pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLim
     let recent = eligible.clone().filter(|candidate| is_recent(candidate));
     let recent_offset = recent.map(|candidate| candidate.offset).max()?;
     eligible
+        // A replica that is ahead of all recent ones has their writes too, however long its link has been down.
         .filter(|candidate| is_recent(candidate) || candidate.offset > recent_offset)
         .min_by(|first, second| {
             let by_data = compare(&first.position(), &second.position()).newest_first();

@@ -161,6 +161,7 @@ impl Sentinel {
 
     fn ask(&mut self, name: &str, peer: InstanceId, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };
+        // One pending query suffices, but a vote request must not wait for the reply to an earlier query.
         if self.at(peer).command.pending.contains(&Purpose::AskDown) && group.failover.is_none() {
             return;
         }

@@ -59,6 +59,8 @@ impl Sentinel {
     pub(crate) fn is_down_by_exit(&self, id: InstanceId) -> bool {
         let instance = self.at(id);
         let is_replaceable = |group| self.has_current_replica(group);
+        // The replicas are checked only to enter the down state. Later changes of their reports must not end it during
+        // a failover.
         instance.has_exited()
             && self.is_fast(id)
             && (instance.down_since.is_some()

@@ -87,6 +87,8 @@ impl Sentinel {
         let Some(failover_target) = self.failover_target(&primary.group) else { return false };
         let since = primary.role_since.max(self.at(failover_target).role_since);
         let is_settled = now.since(since) > HELLO_LAG;
+        // A failover that this sentinel leads causes the same roles, and must not mark the primary as down. A primary
+        // that is already marked stays down during the failover that follows.
         primary.down_since.is_some() || group.failover.is_none() && is_settled
     }
 }

@@ -56,6 +56,8 @@ impl Sentinel {
         let spread = Millis(self.random.below(START_SPREAD_MS));
         let needs_replica =
             self.groups.get(name).is_some_and(|group| now < group.needs_replica_until);
+        // An election needs a saved vote, and the voters of a lossless group hold their own. A sentinel without a
+        // replica to promote leaves the election to the others for a while, because its victory would only delay them.
         let is_blocked = self.is_unsaved()
             || self.is_lossless(name)
             || needs_replica && self.chosen_replica(name, now).is_none();
@@ -161,6 +163,7 @@ impl Sentinel {
         let primary = group.primary;
         if !failover.cause.is_forced() {
             let timeout = self.periods.election_timeout.min(group.settings.failover_timeout);
+            // `None` means that this sentinel has won. Otherwise the value is true if another sentinel has won.
             let led_by_other = match self.tally(name, failover.epoch) {
                 Tally::Elected(leader) if leader == self.my_id => None,
                 Tally::Elected(_) => Some(true),
@@ -248,6 +251,8 @@ impl Sentinel {
         let is_primary_unchecked = !may_switch_over
             && self.at(primary).is_reachable()
             && group.reboot != Some(Reboot::LostData);
+        // The long wait applies only if a wrong choice can lose writes. If the primary can bring any replica up to
+        // date, the offsets do not matter.
         let wait_max = if is_primary_unchecked || !can_catch_up && stale.iter().any(is_promotable) {
             replica_wait_max(group)
         } else {
@@ -397,6 +402,7 @@ impl Sentinel {
 
     fn send_promotion(&mut self, name: &str, failover: Failover, now: Millis) {
         let Some(promoted) = failover.promoted else { return };
+        // The step is repeated at the next tick, until the replica is connected or the failover times out.
         if !self.send_follow(promoted, None) {
             self.abort_if_late(name, failover, now);
             return;
@@ -425,6 +431,8 @@ impl Sentinel {
         failover.has_old_resigned = failover.step == Step::Switchover;
         group.config_epoch = failover.epoch;
         let primary = group.primary;
+        // The step precedes the save, because it makes the promoted replica the primary in the saved state. Otherwise
+        // the file would have the old primary with the new epoch.
         self.enter(name, Step::Reconfigure, now);
         self.persist();
         self.event(Level::Warning, "+promoted-slave", id);

@@ -49,6 +49,8 @@ impl Sentinel {
                 let loading = self.at(group.primary).is_loading();
                 let limit = if loading { LOADING_WAIT_MAX_MS } else { RESTART_CHECK_WAIT_MS };
                 let undecided = (loading || !responded) && waited < Millis(limit);
+                // Without a replica or an INFO of the primary, there is nothing to compare, so the check starts again
+                // instead of passing.
                 if undecided {
                     Some(reboot)
                 } else if self.are_all_replicas_down(group)
@@ -68,6 +70,8 @@ impl Sentinel {
             let since = if let Reboot::Checking(since) = reboot { Some(since) } else { None };
             for id in self.replicas_of(name) {
                 let replica = self.at_mut(id);
+                // A replica that the check could not consider may still be ahead. `repeat_missed_check` handles its
+                // next report.
                 let is_missing =
                     !replica.is_reachable() || replica.is_loading() || replica.info_at < since;
                 if let Some(state) = replica.replica_mut() {

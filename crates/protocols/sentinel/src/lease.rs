@@ -35,6 +35,8 @@ impl Sentinel {
         let is_over = |end: Option<Millis>| end.is_some_and(|end| end <= now);
         self.lease = match self.lease {
             _ if is_over(end) => Lease::Ended,
+            // Replies extend a lease only without a gap. If it has ended since the last call, a successor may have been
+            // elected.
             Lease::Held(before) if !is_over(before) => Lease::Held(end),
             Lease::Held(_) | Lease::Ended => {
                 self.reconfirm_primaries(now);

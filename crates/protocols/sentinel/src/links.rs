@@ -236,6 +236,8 @@ impl Sentinel {
         if serves {
             instance.reloads_since = None;
         }
+        // As in Redis, a server that is loading or has lost its primary is alive. So is a primary whose replicas cannot
+        // save either. Any other error counts as no reply.
         let valid = serves
             || is_tolerated
             || matches!(reply, Reply::Error(error)
@@ -264,6 +266,8 @@ impl Sentinel {
             && instance.info_sent.is_none_or(|at| now.since(at) >= info_period);
         let down_after = self.down_after(id);
         let ping_period = self.periods.ping.min(down_after);
+        // As in Redis, a ping is due one period after the last reply, and repeated every half period while none
+        // arrives.
         let ping_due = now.since(instance.last_pong) > ping_period
             && now.since(instance.last_ping) > Millis(ping_period.0 / 2)
             || self.needs_lease_renewal(id, now);

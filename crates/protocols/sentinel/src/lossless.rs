@@ -91,6 +91,8 @@ impl Sentinel {
         self.learn_name(&primary.host);
         let old = self.at(known.0).address.clone();
         let is_same = self.is_same(&old, primary);
+        // While the hostname is being resolved, it could be the known primary under another name. The next report
+        // repeats this.
         if self.is_resolving(&primary.host) || is_same && *term <= known.1 {
             return;
         }

@@ -31,6 +31,7 @@ impl Sentinel {
         instance.info = text[..text.len().min(INFO_BYTES_MAX)].to_vec();
         instance.info_at = instance.info_sent;
         instance.keys = report.keys;
+        // The counter covers the entire life of the process only until the first save resets it.
         instance.changes = report.changes_since_save.filter(|_| report.saves == Some(0));
         instance.lossless = Some(report.lossless);
         instance.loading_since = report.loading.then(|| instance.loading_since.unwrap_or(now));
@@ -184,6 +185,8 @@ impl Sentinel {
         self.demote_stale_primaries(&name, now);
         let Some(group) = self.groups.get(&name) else { return };
         let wait = Millis(self.periods.publish.0 * STRAY_PUBLISH_PERIODS);
+        // The server may have been promoted in a failover that this sentinel has not learned of. It is demoted only
+        // while the known primary works, and after the hello messages have had time to arrive.
         if self.primary_looks_sane(group, now)
             && self.reachable_for(id, wait, now)
             && now.since(self.at(id).role_since) > wait
@@ -205,6 +208,8 @@ impl Sentinel {
         let is_stray = |followed: &&HostPort| !self.is_same(followed, primary);
         let Some(followed) = state.follows.as_ref().filter(is_stray) else { return };
         let wait = Millis(self.periods.publish.0 * STRAY_PUBLISH_PERIODS);
+        // A replica of the server that is being promoted is not misconfigured. The wait for a newer configuration is
+        // not needed if the primary reports that it is the elected one of a lossless group.
         let stray = group.promoted_or_none(followed, self).is_none()
             && self.primary_looks_sane(group, now)
             && (self.elected_term(group.primary).is_some()

@@ -140,6 +140,7 @@ impl Sentinel {
     }
 
     fn adopt_configuration(&mut self, hello: &Hello, now: Millis) {
+        // This sentinel's own server reports the elected primary, which takes precedence over hello messages.
         if self.knows_elected && self.lossless_group.as_ref() == Some(&hello.group) {
             return;
         }

@@ -27,6 +27,7 @@ impl Sentinel {
                 Action::Send { link, ref command } if is_vote_request(command) => {
                     self.drop_link(link);
                 }
+                // The retry saves the complete state, which includes that of the queued writes.
                 Action::Persist(_) => {}
                 other => self.actions.push_back(other),
             }
@@ -73,6 +74,7 @@ impl Sentinel {
     pub(crate) fn persist(&mut self) {
         self.assert_epochs_advance();
         let state = self.config().to_state();
+        // Consecutive writes are merged, because no action between them depends on the earlier state.
         if let Some(Action::Persist(last)) = self.actions.back_mut() {
             *last = state;
         } else {

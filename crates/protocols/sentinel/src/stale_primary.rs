@@ -54,6 +54,8 @@ impl Sentinel {
         };
         let others = group.sentinels.values().filter(agrees).count();
         let voters = group.sentinels.len() + 1;
+        // This sentinel counts only if it has not voted in a later epoch, whose leader may have promoted the old
+        // primary again.
         others + usize::from(group.leader_epoch <= epoch) > voters / 2
     }
 }

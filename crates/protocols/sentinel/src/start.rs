@@ -235,6 +235,7 @@ impl Start {
         let others: Vec<_> = others.iter().filter_map(address_of).map(Peer::Sentinel).collect();
         let mut views = Vec::new();
         let mut missing = 0;
+        // This many other sentinels form a majority together with the embedded one.
         let one_more_is_a_majority = others.len().div_ceil(2).max(1);
         for sentinel in [Peer::OwnSentinel].into_iter().chain(others) {
             // The embedded sentinel has not reached this server yet, so its down state does not count.
@@ -246,6 +247,7 @@ impl Start {
             views.extend(view);
         }
         let is_marked_down = missing >= one_more_is_a_majority && !self.head.is_restored;
+        // The highest epoch wins. Among equal ones, a view that may still name the old primary comes last.
         let Some(best) = views.into_iter().max_by_key(|view| (view.epoch, !view.may_be_old)) else {
             return Ok(Round::SentinelUnavailable);
         };
@@ -281,6 +283,8 @@ impl Start {
             Round::NoReply if may_be_replaced && is_newest => {
                 Ok(Round::Decided(Verdict::Primary, None))
             }
+            // No replica is ahead, but the sentinels may be promoting one that is not behind either. Writes that this
+            // server accepted in the meantime would be lost.
             Round::Decided(..) if may_be_replaced && !is_newest => Ok(Round::ElectionPending),
             round => Ok(round),
         }

@@ -146,6 +146,7 @@ impl Sentinel {
         let is_serving = primary.is_reachable() && primary.role == Role::Primary;
         let has_other_successor =
             self.failover_target(name).is_some_and(|id| !group.is_promoted(id));
+        // If the primary has switched over to another replica, promoting this one too would create a second primary.
         if is_serving && !is_requested || has_other_successor {
             self.abort(name, "-failover-abort-slave-timeout", now);
         } else {
@@ -161,6 +162,7 @@ impl Sentinel {
             return false;
         };
         let old = group.primary;
+        // A primary that is down because of its disk still runs commands and has clients, so it is reconfigured now.
         let is_unresponsive =
             self.at(old).down_since.is_some() && self.at(old).disk_fault.is_none();
         if is_unresponsive || !self.at(old).command.up {

@@ -86,6 +86,8 @@ impl Sentinel {
             match word.filter(|(_, at)| *at >= since + PROPAGATION_MAX) {
                 Some((PrimaryView::Same, _)) => agreeing += 1,
                 Some((PrimaryView::Down, _)) => return false,
+                // A connected sentinel that has not replied yet may be a candidate. Only unreachable ones are left to
+                // the majority.
                 None if peer.command.up => return false,
                 _ => {}
             }

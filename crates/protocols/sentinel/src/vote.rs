@@ -62,6 +62,8 @@ impl Sentinel {
                 Step::SelectReplica | Step::Switchover | Step::SendPromotion | Step::WaitPromotion
             )
         );
+        // The vote of this epoch is used, a later election has started, or this sentinel may still promote its own
+        // replica.
         if group.leader_epoch >= epoch || epoch < self.current_epoch || leading {
             return;
         }
@@ -89,6 +91,7 @@ impl Sentinel {
                     *votes.entry(leader).or_default() += 1;
                 }
                 _ => {
+                    // A sentinel that has voted in a later epoch can no longer vote in this one.
                     awaited |= state.leader_epoch <= epoch && peer.is_reachable();
                 }
             }
