@@ -138,6 +138,7 @@ impl Backlog {
     }
 
     pub(crate) fn push(&mut self, entry: &Entry<'_>) {
+        // A chunk is closed only between transactions, so that a session never reads only a part of one.
         if !entry.header.continues {
             self.close_if_full();
         }
@@ -200,6 +201,7 @@ impl Backlog {
 
     /// Makes the entries so far void for `slots`.
     pub(crate) fn invalidate(&mut self, slots: &SlotMap<bool>) {
+        // Validity is checked per chunk, so the void entries must not share a chunk with later ones.
         if !self.tail.is_empty() {
             self.close();
         }
@@ -256,6 +258,7 @@ impl Backlog {
 
     /// Replaces the result of [`Backlog::oldest_in_memory`], which starts at `start`, with its copy on disk.
     pub(crate) fn set_spooled(&mut self, start: Position, spooled: Arc<dyn Spooled>) {
+        // The journal was unlocked during the write, so the segment may have been dropped since.
         if let Some(segment) = self.segments.get_mut(self.spooled).filter(|one| one.start == start)
         {
             segment.chunk = Chunk::Disk(spooled);
@@ -280,6 +283,7 @@ impl Backlog {
 
     /// Drops all entries, and invalidates all positions.
     pub(crate) fn clear(&mut self) {
+        // The additional byte also invalidates the position of a reader that had reached the end.
         let end = Position { bytes: self.end.bytes + 1, ..self.end };
         *self = Backlog { tail_start: end, end, lost_until: end.bytes, ..Backlog::default() };
     }

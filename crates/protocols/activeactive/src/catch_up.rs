@@ -64,6 +64,8 @@ impl CatchUp {
     /// Starts or ends the wait. `timeout_us` is the longest time without progress.
     pub fn update(&mut self, progress: CatchUpProgress, timeout_us: u64, now_us: u64) {
         self.progress_us = self.progress_us.max(progress.last_frame_us.unwrap_or(0));
+        // Clients wait again only while the full sync has a sender. Partial data alone would block them throughout a
+        // partition.
         if progress.delivery == Delivery::PartialSync && progress.last_frame_us.is_some() {
             self.since_us.get_or_insert(now_us);
         }

@@ -120,6 +120,8 @@ pub(crate) fn unite(runs: &mut Runs, run: &Run) {
             let longer = if run.added.count > own.added.count { *run } else { own };
             let removed =
                 if run.removed.count > own.removed.count { run.removed } else { own.removed };
+            // If the run is still live, `changed` must identify its last increment, which the longer version has. For
+            // an ended run or 2 versions of equal length, it is the later of the 2 times.
             let is_ordered =
                 longer.added.count > removed.count && run.added.count != own.added.count;
             let changed = if is_ordered { longer.changed } else { own.changed.max(run.changed) };

@@ -211,6 +211,7 @@ impl Element {
         self.resets.retain(|stamp| stamp.time > stable);
         self.edits.retain(|stamp| stamp.time > stable);
         self.runs.retain(|run| run.is_live() || run.changed > stable);
+        // A dispute that has not been proposed remains however old it is, because the values may still differ.
         self.dispute.take_if(|one| one.time <= stable && one.disclosure != Disclosure::Nothing);
         if !self.is_counter() && self.dots.iter().all(|dot| dot.stamp.time <= stable) {
             self.dots.clear();

@@ -134,6 +134,7 @@ pub(crate) fn accepts(key: &dyn Key, origin: &Origin) -> bool {
         RecordForm::History { first, last, commands } => {
             // During a partition, the records must take memory in proportion to the data and not to the writes.
             let is_young = origin.stamp.time.abs_diff(first.time) <= AGE_US_MAX;
+            // Each command of a history has observed the previous one, so covering the last covers them all.
             origin.covers(last) && (is_young || commands <= COMMANDS_MIN + 2 * key.size())
         }
         RecordForm::Elements => false,

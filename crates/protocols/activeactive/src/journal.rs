@@ -194,6 +194,7 @@ impl Journal {
         let earlier = [state.clock.time, state.latest].into_iter();
         let time = earlier.filter(|time| is_plausible(*time, now_us)).fold(now_us, u64::max);
         state.clock = Stamp { time, writer };
+        // An implausible time is dropped above, but not this one: other regions rely on no write arriving before it.
         let heard = state.heard();
         state.observe(heard);
         state.reported = 0;
@@ -235,6 +236,7 @@ impl Journal {
         let mut state = self.state.lock();
         let stamp = state.tick(now_us);
         let mut context = state.coverage(slot);
+        // The stamp implies the earlier writes of its own writer; see `Origin::covers`.
         context.seen.retain(|other| other.writer != stamp.writer);
         state.written = stamp.time;
         state.add_writer(stamp.writer);
@@ -355,6 +357,7 @@ impl Journal {
         let mut state = self.state.lock();
         state.clock.time = state.clock.time.max(now_us);
         state.has_news = false;
+        // An open transaction has its timestamps, but is not in the backlog yet. The reported time must stay before it.
         let open = state.started.iter().min().map(|time| time - 1);
         let time = open.unwrap_or(state.clock.time);
         // The other regions confirm the reported time, so no operation may start before it.

@@ -114,6 +114,9 @@ impl Marks {
         let precedence = |one: &Marks| {
             (!one.is_partial, one.is_shared, std::cmp::Reverse(one.lineage), one.stable)
         };
+        // If neither region includes the other and both are shared, they belong to different deployments. If at most
+        // one is shared, `precedence` selects the region that takes the full sync, with the same result on both sides.
+        // Partial data needs a full sync whatever its marks are.
         match (self.includes(peer), peer.includes(self)) {
             (false, false) if self.is_shared && peer.is_shared => Relation::Unrelated,
             (true, _) if peer.is_partial && !self.is_partial => Relation::PeerStale,
@@ -164,7 +167,7 @@ impl Progress {
         let order = |marks: &Marks| (marks.heard == 0, marks.lineage);
         if self.marks.stable == 0 && order(peer) < order(&self.marks) {
             self.marks.lineage = peer.lineage;
-            // Otherwise a lower lineage that nobody has heard of would replace it again.
+            // Otherwise a lower lineage whose `heard` is still 0 would replace it again.
             self.marks.heard = self.marks.heard.max(peer.heard.min(1));
         }
     }
@@ -177,6 +180,8 @@ impl Progress {
         let agrees = |report: &Option<PeerReport>| {
             report.is_some_and(|report| report.marks.lineage == marks.lineage)
         };
+        // A mark is a statement about all regions, so it needs a report of this lineage from each. The marks of partial
+        // data do not describe that data.
         if peers == 0 || marks.is_partial || !reports.iter().all(agrees) {
             return;
         }
@@ -196,6 +201,7 @@ impl Progress {
     /// because the removed regions may do the same. `writer` makes it unique.
     pub(crate) fn advance_alone(&mut self, settled: u64, writer: u32) {
         let Marks { lineage, complete, stable, is_shared, parent, .. } = self.marks;
+        // Only a region that has had peers advances alone: its data is shared, or an earlier call has set its parent.
         if settled <= stable || !is_shared && parent.is_none() {
             return;
         }

@@ -275,6 +275,8 @@ impl Site {
         if !is_same || update != Update::default() {
             store.update(&Update { marks, stable, is_hidden, ..update })?;
         }
+        // The assignment comes after the update, so that a failure leaves no mark in memory that the replicas and the
+        // files do not have.
         self.progress = progress;
         Ok(())
     }

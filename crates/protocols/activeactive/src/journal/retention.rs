@@ -32,6 +32,8 @@ impl Journal {
                 else {
                     break;
                 };
+                // Commands need this lock, so it is released during the write. If the spool is full, the oldest segment
+                // is dropped below to stay within the limit on memory.
                 drop(state);
                 let spooled = (limits.disk > 0).then(|| spool.write(&bytes)).flatten();
                 state = self.state.lock();
@@ -53,6 +55,7 @@ impl Journal {
     fn drop_oldest(&self, segment: &Segment, is_lost: bool) {
         let is_stable =
             self.state.lock().marks.values().all(|marks| segment.latest <= marks.stable);
+        // The chunk may be on disk, so it is read without the lock. If it is unreadable, any write may have been in it.
         let bytes = (!is_stable).then(|| segment.chunk.read());
         let state = &mut *self.state.lock();
         match &bytes {

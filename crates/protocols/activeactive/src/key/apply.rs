@@ -178,6 +178,7 @@ fn clear_all(editor: &mut Editor<'_>, operation: &Operation<'_>) -> usize {
         let was_counter = element.is_counter();
         element.supersede(|_| true);
         counter::apply_reset(&mut element.runs, &removal.runs, origin.stamp);
+        // Nothing has been stored yet, so the caller can still apply the changes one by one.
         if !was_counter || element.is_live() {
             return 0;
         }
@@ -225,11 +226,14 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
     let tag = name.tag();
     let stamp = origin.stamp;
     let was_edited = !element.edits.is_empty() || element.dispute.is_some() && tag.is_editable();
+    // An assignment that a write has already superseded still removes what it has observed, but stores no value.
     let value = reset.value.filter(|_| !element.resets.covers(stamp));
     element.supersede(|other| origin.covers(other) || reset.superseded.covers(other));
     element.resets.join(&reset.superseded);
     counter::apply_reset(&mut element.runs, &reset.runs, stamp);
     let dot = Dot { stamp, value: None, condition: reset.condition };
+    // A consumer group only advances. For other elements, no write survives (the normal case), concurrent assignments
+    // or increments survive and are resolved, or concurrent edits survive.
     let visible = if tag == Tag::Group {
         let unassigned = if element.is_live() { Visible::Unchanged } else { Visible::Absent };
         value.map_or(unassigned, |id| {
@@ -287,6 +291,8 @@ fn increment(
     let mut element = editor.load(name);
     let before = editor.get(name);
     let applied = element.runs.iter().find(|own| own.first == run.first);
+    // The writer's result is used as it is if the writer started from the same value, this region does not have the
+    // increment yet, and no local write is concurrent with it. Otherwise the sum is computed from the runs.
     let is_in_sequence = before.as_deref() == expected
         && applied.is_none_or(|own| own.added.count < run.added.count)
         && element.contributions().all(|one| origin.covers(one));

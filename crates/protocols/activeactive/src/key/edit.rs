@@ -109,6 +109,8 @@ impl Replay<'_> {
             self.edit.member.as_ref().map(|(name, _)| editor.load(&Tag::JsonMember.with(name)));
         let overwrites = member.iter().flat_map(|marker| marker.resets.stamps());
         let assignments = element.dots.iter().map(|dot| dot.stamp).filter(|_| !self.edit.is_union);
+        // A concurrent assignment with a later timestamp wins over the edit, so the edit is skipped. The editing region
+        // has run it, so the value is disputed.
         if !assignments.chain(overwrites).any(|other| other > stamp && !self.origin.covers(other)) {
             return true;
         }
@@ -282,6 +284,8 @@ pub(super) fn consider(
         dispute.rank.1 = editor.receiver.writer;
     }
     match value {
+        // The values agree. In the other cases, the higher rank wins: its region sends its value, and the other adopts
+        // it.
         _ if dispute.rank == rank || digest(&own) == proposed => {
             // A value that lacks an edit can equal a proposal from before that edit, and must yield to a later one.
             if dispute.rank.0 > Quality::Incomplete {

@@ -72,6 +72,7 @@ impl<'a> Side<'a> {
         if self.is_stable(stamp) {
             return !self.element.writes().any(|own| self.is_stable(own));
         }
+        // A state that has seen a write, but no longer has it, has replaced or removed it.
         let is_present = self.element.dots.iter().any(|dot| dot.stamp == stamp);
         self.covers(stamp) && !is_present && !self.element.edits.covers(stamp)
     }
@@ -327,6 +328,8 @@ impl Join<'_, '_> {
             counter::unite(&mut joined.runs, run);
         }
         let is_behind = local.differs_from(&joined);
+        // A side whose writes equal the joined ones already has the resulting value. It is computed only if both sides
+        // differ from the result.
         let value = if !is_behind {
             local.value.map(<[u8]>::to_vec)
         } else if remote.differs_from(&joined) {

@@ -156,6 +156,8 @@ impl Recorder<'_> {
                 counter::release(&mut element.runs, stamp.writer);
                 Change::Release(name.clone()).put(&Tag::JsonRoot.name(), self.out);
             }
+            // The regions may disagree on a disputed value, so an increment of one is sent as an assignment by the last
+            // arm.
             (Write::Increment { before, amount }, Some(after)) if element.dispute.is_none() => {
                 element.expand_with_base(before.as_deref());
                 let run = counter::increment(&mut element.runs, stamp, *amount);

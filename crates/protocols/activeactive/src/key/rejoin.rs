@@ -66,6 +66,8 @@ impl Rejoin<'_> {
         }
         for run in &element.runs {
             let same = theirs.runs.iter().find(|same| same.first == run.first);
+            // A run is retained if it has increments that the sender does not have, or if a retained assignment has
+            // ended more of it. The sender's increments would otherwise be added to that assignment.
             let is_extended = run.is_live()
                 && is_unsent(run.last(), true)
                 && same.is_none_or(|same| run.added.count > same.added.count);

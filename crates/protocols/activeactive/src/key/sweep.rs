@@ -105,6 +105,8 @@ impl Sweep {
 
     /// Returns whether another pass is worthwhile. Permanent records are skipped at an amortized cost.
     pub(crate) fn is_due(&self, stable: u64) -> bool {
+        // A pass also visits the permanent records, so it waits until the others are at least 1/8 as many, and until
+        // all of those or `STEP_US` of their writes are stable.
         let has_enough = 8 * self.unconfirmed >= self.permanent
             && self.latest.min(self.earliest + STEP_US) <= stable;
         self.unconfirmed > 0 && self.earliest <= stable && (self.is_urgent || has_enough)

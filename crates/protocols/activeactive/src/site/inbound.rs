@@ -154,6 +154,7 @@ impl Site {
         }
         let relations = relations.within(&self.acceptable_slots(offer));
         let kinds = [Relation::Stale, Relation::Diverged, Relation::Current];
+        // A session has one relation, and a full sync goes first. The other slots get a later session.
         let relation = kinds
             .into_iter()
             .find(|kind| relations.present().any(|one| one == kind))
@@ -178,6 +179,7 @@ impl Site {
             sync: None,
         };
         self.inbound.insert(offer.session, session);
+        // This node has its own writes, so the sender must not relay them back.
         direct.push_front((self.writer, SlotMap::all(true)));
         let seen = self
             .journal
@@ -196,6 +198,8 @@ impl Site {
         let is_sending = self.outbound.values().any(Outbound::is_full_sync);
         let usable = self.progress.zip(&offer.marks, |own, theirs| {
             own.zip(*theirs).is_some_and(|(own, theirs)| {
+                // If both sides would copy from each other, this one declines while it is sending, or if it has the
+                // higher writer.
                 let is_mutual = theirs.relation(&own.marks) == Relation::Stale;
                 let is_best = !own.declined[..self.peers].contains(&false);
                 !theirs.is_partial
@@ -254,6 +258,7 @@ impl Site {
             self.journal.observe(frame.clock, now.wall_us);
             self.receive_payload(store, &mut session, frame, now)
         });
+        // After `Unavailable`, the driver passes the same frame again, which continues at `applied_bytes`.
         if result.is_ok() {
             (session.sequence, session.applied_bytes) = (session.sequence + 1, 0);
         }
@@ -397,6 +402,7 @@ impl Site {
         if frame.sequence != session.sequence || frame.marks.map(Option::is_some) != session.slots {
             return Err(Rejection::NoSession);
         }
+        // Marks can move back or be replaced during a session, so the relation is checked for each frame.
         if self.relations(&frame.marks).present().any(|relation| *relation != session.relation) {
             return Err(Rejection::Stale);
         }
@@ -492,6 +498,7 @@ impl Site {
         {
             session.applied_bytes += self.apply_batch(store, &session.slots, rest, now)?;
         }
+        // The report states that the session has delivered everything before it, so it counts only after the entries.
         let mut progress = self.progress.clone();
         progress.update(&frame.marks, Progress::adopt_lineage);
         if frame.report.is_some() {

@@ -40,6 +40,8 @@ impl Site {
             let before = new.len();
             match self.collect(store, slots, transaction, &mut new) {
                 Ok(()) => len += transaction.len(),
+                // The transaction may depend on an earlier one of this batch, which counts as seen only once it is
+                // applied.
                 Err(Rejection::Unavailable(_)) if len > 0 => {
                     new.truncate(before);
                     break;
@@ -96,6 +98,8 @@ impl Site {
                     keys.deliver(entry.body);
                     continue;
                 };
+                // This precedes the merge, because a correction that the merge makes must have the operation in its
+                // context.
                 self.journal.see(id.slot, origin.stamp);
                 let receiver = self.receiver(self.stable_of(id.slot), now);
                 let outcome = key::apply(keys, operation, receiver, true, &mut precedents);
@@ -132,6 +136,8 @@ impl Site {
             return Ok(false);
         }
         let complete = self.progress.get(slot).as_ref().map_or(0, |own| own.marks.complete);
+        // The marks state that this node has all writes up to `complete`, so this one comes from a replaced primary.
+        // They move back before it is applied, and the sessions restart because their reports rest on the old marks.
         if origin.stamp.time <= complete {
             self.change_progress(store, &self.slots(), Update::default(), |own| {
                 own.retreat(origin.stamp.time);
@@ -139,6 +145,7 @@ impl Site {
             self.end_sessions(&SlotMap::all(true));
             return Err(Rejection::NoSession);
         }
+        // The context can arrive in the session of another region. The driver passes the frame again later.
         let is_ready = origin.context.seen.stamps().all(|stamp| own.covers(stamp));
         if is_ready { Ok(true) } else { Err(Unavailable.into()) }
     }

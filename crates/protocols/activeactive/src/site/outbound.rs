@@ -195,6 +195,8 @@ impl Outbound {
             if self.reader.cursor >= end || out.len() >= FRAME_BYTES {
                 break;
             }
+            // A read stops at `opened_at`, because `is_needed` selects messages by the position at which the read
+            // starts.
             let opened_at = Some(self.reader.opened_at).filter(|at| self.reader.cursor < *at);
             self.reader.read(journal, opened_at.unwrap_or(end), out, Reader::is_needed)?;
         }
@@ -226,6 +228,8 @@ impl Site {
             .iter()
             .flat_map(|(slot, one)| one.missing.stamps().map(|stamp| (*slot, stamp)));
         let needed = missing.filter(|(slot, stamp)| !reader.is_supplied(*slot, *stamp));
+        // `None` means that the backlog has everything that the receiver needs, and `Some(false)` that a third region
+        // may still deliver what is missing.
         let is_only_source =
             needed.map(|(_, stamp)| self.peers == 1 || stamp.writer == self.writer).max();
         if is_only_source == Some(false) && !reader.plan.is_full_sync {
@@ -239,11 +243,13 @@ impl Site {
         let is_requested = reader.plan.is_full_sync;
         reader.plan.is_full_sync |= is_only_source.is_some() || self.outdated.contains(&receiver);
         let must_yield = self.writer < receiver && self.awaits_full_sync_from(receiver);
+        // See `yield_full_sync`. The session stays unopened, and the driver makes another offer.
         if reader.plan.is_full_sync && !is_requested && must_yield {
             return;
         }
         self.outdated.remove(&receiver);
         if reader.plan.is_full_sync {
+            // The states of the keys include all earlier operations.
             reader.cursor = end;
         }
         let outbound = Outbound {
@@ -379,6 +385,8 @@ impl Site {
             if outbound.round.is_none() {
                 let (end, sent) = self.journal.watermark(now.wall_us);
                 let confirmable = self.confirmable(now);
+                // Other regions delete records up to the reported `complete`, so it is capped at what may be confirmed.
+                // Records up to `stable` are deleted in any case.
                 let limit = |own: Marks| Marks {
                     complete: own.complete.min(confirmable.max(own.stable)),
                     ..own

@@ -98,6 +98,8 @@ impl Scan {
         let mut entry = Vec::new();
         if let Some(id) = self.unsent.front().map(OwnedKeyId::borrow) {
             return store.lock(&[id.slot], Access::Read, &[], |locked| {
+                // The partition is locked, so the state includes exactly the key's operations before `position`. Those
+                // are skipped, and later ones are sent after the state.
                 let (seen, position) = journal.cut(id.slot);
                 locked.with_key(id, &mut |key| State::put(id, &seen, Some(key), &mut entry));
                 (position, entry, Step::Key)

@@ -184,6 +184,8 @@ impl Site {
             if !has_changes || is_staged {
                 return;
             }
+            // The retained writes have no operation in the backlog. Recording a missing write makes the other regions
+            // get them in a full sync.
             if changes.has_own_writes {
                 let stamp = self.journal.stamp(now.wall_us);
                 self.journal.skip(slot, stamp);
@@ -250,6 +252,7 @@ impl Site {
     fn sync_coverage(&self, sync: &FullSync, slot: u16) -> (Marks, Marks, Coverage) {
         let own = self.progress.get(slot).as_ref().map(|own| own.marks).unwrap_or_default();
         let theirs = sync.marks.get(slot).unwrap_or_default();
+        // A rejoining region replaces its state, so none of its version vectors may make it skip what the sender has.
         let coverage = if sync.is_rejoin() {
             Coverage { stable: theirs.stable, seen: Version::default() }
         } else {
@@ -348,6 +351,8 @@ impl Site {
         sync: &mut FullSync,
         now: Now,
     ) -> Result<bool, Rejection> {
+        // The partial flag is stored before any key changes, so that a crash or a failover in between leads to another
+        // full sync.
         if sync.staged.has_changes {
             self.change_progress(store, &sync.slots, Update::default(), |own| {
                 own.marks.is_partial = true;
