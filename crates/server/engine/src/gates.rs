@@ -422,10 +422,15 @@ fn is_delayed(case: &Admission<'_>, active: u32) -> bool {
         || active & (FULL | SWITCHING) != 0
         || active & (PAUSED | PAUSED_WRITES) != 0 && is_held_back(case)
         || active & RESUBSCRIBING != 0 && publishers::awaits_subscribers(case)
+        // On a replica, a client must be able to read the writes that were forwarded for it.
         || case.node.awaits_own_write(case.session, case.command)
 }
 
 /// Evaluates the checks of a write for a running command that is one only with certain settings.
+///
+/// Such a command, like `ACL SETUSER` with `acl-replication`, has not waited for a fence or a pause of writes. Inside
+/// `EXEC` it cannot be parked, so both refuse it. Otherwise it waits for a pause, as all writes do. The fence still
+/// refuses it, although safety does not require that: a parked command would run these checks again.
 pub fn check_as_write(case: &Admission<'_>) -> Verdict {
     let node = case.node;
     let active = case.node.active_gates();
@@ -493,6 +498,7 @@ fn is_fenced(case: &Admission<'_>) -> bool {
         may_write(case.node, command, request) && !is_hello
             || extent == Extent::All && accesses_keys(command)
     };
+    // Of the commands of a session with a queue, only `EXEC` gets here (`may_wait` in `check_each`).
     let queued = case.session.queue.iter().flat_map(|queue| &queue.requests);
     let mut queued = queued.map(OwnedRequest::request);
     needs(case.command, case.request)

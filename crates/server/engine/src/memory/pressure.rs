@@ -13,6 +13,9 @@
 //! | 31.25 | Such writes also fail inside a large script or transaction |
 //! | 31.5 | Reads with replies above 64 KB wait or are refused |
 //!
+//! In the order of the rows, the code calls these levels `high`, `reclaim`, `critical`, `grantable`, `ceiling`,
+//! `last_resort` and `emergency`. One 32nd is a `unit`.
+//!
 //! The kernel counts resident pages, which the allocator's counters do not show. A thread therefore measures them whenever it has
 //! allocated a small part of what is left, so that no rate of writes can outrun the measurements.
 
@@ -123,6 +126,7 @@ impl Node {
             () if self.settings().maxmemory_process.count() == 0 => CONTAINER_MARGIN_BYTES,
             () => 0,
         };
+        // The ceiling is already one unit below the limit, so only the rest of the margin is subtracted.
         Levels(levels.0 - margin_bytes.saturating_sub(levels.unit()).min(levels.0 / 8))
     }
 
@@ -132,6 +136,7 @@ impl Node {
         let bytes = if maxmemory == 0 { 0 } else { maxmemory.min(self.data_bytes_max()) };
         let before = self.memory().process().maxmemory_bytes.swap(bytes, Relaxed);
         if bytes != before {
+            // Memory that the data has lent to requests (`demand.rs`) was subtracted from the previous limit.
             self.memory().process().end_loan();
         }
         if bytes < maxmemory && bytes != before && !self.is_staging() {
@@ -399,6 +404,8 @@ impl Node {
         let levels = self.levels();
         let now_us = base::clock::monotonic_us();
         let estimate = self.memory().usage();
+        // Without `LIMITED`, not all threads publish their allocations, so the estimate drifts from the allocator's
+        // total.
         if self.active_gates() & gates::LIMITED == 0 && estimate.age_us() > INSPECTION_US {
             estimate.confirm();
         }

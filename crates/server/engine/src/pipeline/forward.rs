@@ -77,6 +77,7 @@ impl Worker<'_> {
         } else if node.data().slots().is_on() {
             plan_in_cluster(&case, None)
         } else {
+            // The keys are watched on the primary, but this `EXEC` is no longer forwarded there.
             Plan::Abort
         };
         let is_cluster = node.data().slots().is_on();
@@ -99,6 +100,7 @@ impl Worker<'_> {
         let is_endpoint = session.info.has(ClientFlag::Endpoint);
         let is_down =
             matches!(redirect, Redirect::NotServed | Redirect::Down | Redirect::OnlyReads);
+        // While the cluster is down, only the requests of endpoint clients are forwarded, and thereby retried.
         // A restricted connection may belong to the forwarder of an earlier release, which follows redirections itself.
         if !self.node.forwards_in_cluster(&session.info)
             || !is_endpoint && (is_down || session.info.login.is_restricted())
@@ -127,6 +129,8 @@ impl Worker<'_> {
             return None;
         }
         let case = Admission { node: self.node, session, command, request };
+        // A transaction without keys has no slot to be routed by, and a local command has another meaning on another
+        // node. No redirection has occurred, so `TryAgain` below only stands in for one.
         let is_empty = command.flags.has(Flag::RunsQueued) && all_named(&case).next().is_none();
         if is_empty || self.node.local_command(session, command).is_some() {
             return None;
@@ -311,7 +315,8 @@ fn note_reads(case: &Admission<'_>) {
     }
 }
 
-/// Invalidates the keys of a write in its client's cache. A voter receives the commit offset only after it has relayed the reply.
+/// Invalidates the keys of a write in its client's cache. A voter holds invalidations until it receives the commit
+/// offset, which is after it has relayed the reply. In between, the client would read the old value from its cache.
 fn invalidate_own_writes(case: &Admission<'_>) {
     let Admission { node, session, command, .. } = *case;
     let may_write = |command: &CommandEntry| {

@@ -111,7 +111,7 @@ impl<'n> Worker<'n> {
     ) -> bool {
         let role = self.node.role();
         let is_failover = if role.is_voter() {
-            // With arguments, the command may still be refused.
+            // With arguments, the command may still be refused. `in_sync` includes this node, so a successor needs 2.
             command.full_name == "failover"
                 && request.len() == 1
                 && role.lossless().status().in_sync > 1
@@ -390,6 +390,8 @@ impl Call<'_, '_> {
     /// Runs a script or a transaction on the script thread, once its keys are prepared.
     fn run_prepared(&mut self, command: &'static CommandEntry, request: Request<'_>) -> Outcome {
         if self.session.info.has(ClientFlag::AllShards) {
+            // A script of an endpoint client may reach a key of another node. It then sets `not_local`, and is rolled
+            // back so that it can be forwarded or refused without partial effects.
             self.worker.allow_rollback();
         }
         if command.flags.has(Flag::RunsQueued) {

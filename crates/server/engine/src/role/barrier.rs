@@ -246,6 +246,8 @@ impl Barrier {
         // First, so that a loop that finds a reply released also finds the new generation.
         self.generation.fetch_add(1, SeqCst);
         // The writes that a replica accepted as a primary are gone, and their offsets now belong to replicated writes.
+        // Only replicas take a full sync. A lifted ceiling is that of a primary, whose writes a ceiling of 0 would
+        // exempt from the barrier.
         if self.ceiling.load(SeqCst) != LIFTED {
             self.set_ceiling(Some(Offset(0)));
         }

@@ -189,6 +189,7 @@ impl Fence {
         let confirmed_at = Millis(self.confirmed_at.load(Ordering::Acquire));
         let was_paused = confirmed_at.0 != 0 && now.since(confirmed_at) > PAUSE_MIN;
         // Every event loop notices the pause. The swap returns an expired time only to the first, which logs it.
+        // Each swap restarts the block at `HELD_MAX`, even if `extend_block` has made it longer.
         was_paused && self.held_until.swap((now + HELD_MAX).0, Ordering::AcqRel) <= now.0
     }
 

@@ -1,5 +1,8 @@
 //! The operations of a lossless group on its node. The server builds its `quorum::Host` from them.
 //!
+//! The *records* are entries of the log: the [`Marker`], which names a term and its voters, and in a cluster the
+//! [`Ledger`] of the shard's slots. A *final* marker ends lossless mode.
+//!
 //! Roles and records change with exclusive access, so a command runs entirely before or after each change, and the end
 //! of the log is final once a node has stopped replicating.
 
@@ -149,6 +152,7 @@ impl Node {
             Membership::Member { .. } => Control::JOINED,
         };
         self.apply_event(Some(exclusive), &Event::Control(control));
+        // A replica that still replicates the group from outside retains its records, which identify it as a non-voter.
         if !self.is_non_voter() {
             self.detach_non_voter(exclusive);
         }
@@ -332,7 +336,8 @@ impl Node {
     pub fn publish_quorum(&self, status: Status) {
         let has_primary = status.primary.is_some() && !status.is_read_only;
         let is_stalled = status.is_stalled;
-        // A log that has the primary's marker is a prefix of the primary's log.
+        // A log that has the primary's marker is a prefix of the primary's log, so the primary's commit offset applies
+        // to it. Without a primary, `status.commit` is only what an earlier one has reported.
         let is_current = |marker: Arc<Marker>| {
             matches!(status.membership, Membership::Member { group, .. } if group == marker.group)
                 && marker.term == status.term
