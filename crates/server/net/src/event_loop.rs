@@ -224,6 +224,7 @@ impl LoopState<'_> {
                 self.take_mail();
             }
             self.flush_forwarding();
+            // This enforces the limit for the buffers that reading and running the requests have published.
             self.limit_clients();
             self.protect_process();
             // The reply barrier holds replies until their writes are in the AOF, so appending first saves them an
@@ -232,6 +233,8 @@ impl LoopState<'_> {
                 return Ok(Exit::Replaced);
             }
             self.write_all();
+            // Most connections publish their memory only after their write, so the total may have risen again. Clients
+            // are evicted before `cron` evicts keys, and before the event loop sleeps.
             self.limit_clients();
             if self.now >= self.cron_at || self.expiry_pending || self.eviction_pending {
                 let began_us = base::clock::monotonic_us();

@@ -59,7 +59,8 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
                 && connection.held.is_none()
                 && connection.passed == connection.session.last_write => {}
         // The commit will never come, but no reply is at stake: none is buffered or due from another node, as for a
-        // client that is still blocked. The connection stays open, and the late reply is checked when the wait ends.
+        // client that is still blocked. Unless the connection is closing anyway, it stays open, and the late reply is
+        // checked when the wait ends.
         Release::Drop
             if hold.tenure != 0
                 && connection.unsent() == 0

@@ -187,6 +187,7 @@ fn leave_driver(connection: &mut Connection, number: NonZeroU64) {
     connection.needs_shutdown = true;
     // With TLS, the bytes in flight are in the connection's own TLS layer, and move with it.
     if connection.in_flight > 0 && !connection.socket.is_encrypted() {
+        // After repeated takeovers, the send is still with the thread of the first stall, so that number stays.
         connection.stalled_send.get_or_insert(number);
     }
 }

@@ -171,6 +171,8 @@ impl Forwarder {
     ) {
         let Some(mut link) = self.links.get_mut(at).and_then(Option::take) else { return };
         let result = self.advance_link(node, connections, (at, &mut link), ready);
+        // Until its handshake has finished, a link is flushed after every event, because `flush` also registers its
+        // socket.
         let has_output = link.stream.unsent() > 0 || link.access().is_none() || ready.writable;
         self.links[at] = Some(link);
         match result {
@@ -379,11 +381,13 @@ impl Forwarder {
         let window = &mut client.state.window;
         let route = &window.calls[index].route;
         let is_transaction = matches!(route.shape, Shape::Transaction { .. });
-        // Elsewhere, a rejected EXEC may leave the transaction open.
+        // On a node that has not accepted CLIENT FORWARDER, such as Redis, a rejected EXEC may leave the transaction
+        // open.
         link.is_retired |= is_transaction && !link.is_forwarder();
         let redirection = match route.destination {
             Destination::Slot(slot) => redirection::parse(error, slot)
-                // Only a Redoubt node marks the errors that a script returns.
+                // Only a Redoubt node marks the errors that a script returns. From other nodes, a redirection for
+                // another slot may be such an error, so it is passed to the client.
                 .filter(|(named, _)| *named == slot || link.is_forwarder()),
             _ => None,
         };
@@ -523,7 +527,8 @@ impl Forwarder {
             let error = Reply::link_failure(&link.address, cause, may_have_run);
             call.losses += u8::from(is_sent);
             // A write that was sent is never repeated, because it could be applied twice. Reads and unsent calls can
-            // be.
+            // be. `Done` means that the call may have run, so outside a job, `fail` disconnects the client instead of
+            // replying with the error.
             if may_have_run {
                 client.state.window.fail(ticket.call, CallState::Done, &error);
             } else if is_final || call.losses > LOSSES_MAX {
