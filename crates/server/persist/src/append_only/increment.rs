@@ -55,7 +55,8 @@ impl IncrementStart {
 pub(super) enum Listing {
     /// The file starts a new AOF, and has this path until its base file exists.
     Temporary(PathBuf),
-    /// The file continues a listed one, and must not be synced before that is.
+    /// The file continues a listed one, but is not in the manifest yet. It must not count as synced, because its
+    /// predecessor may not be durable (`writer/roll.rs`).
     Pending,
     Listed,
 }
@@ -66,9 +67,10 @@ pub(super) struct OpenIncrement {
     pub(super) reader: Reader,
     /// Bytes read from the log but not yet written to the file.
     pub(super) piece: Vec<u8>,
+    /// Whether `piece` completes the batch, so that writing it advances the written offset to `target`.
     pub(super) piece_ends: bool,
-    /// Whether the file has differed from the log since the last checksum, so that the offset can no longer be derived
-    /// from that checksum.
+    /// Whether the file has differed from the log since the last checksum, because of an AOF override
+    /// (`oplog::AofOverrides`). The offset can then no longer be derived from that checksum.
     has_diverged: bool,
     /// Whether no batch has been added to the file since it was opened.
     is_fresh: bool,
@@ -118,7 +120,8 @@ impl OpenIncrement {
         }
     }
 
-    /// Returns whether a restart would load the file.
+    /// Returns whether the file belongs to an AOF that a restart would load. That includes a [`Listing::Pending`] file,
+    /// which is written only if a restart would find it by its first replication position.
     pub(super) fn is_listed(&self) -> bool {
         self.temporary().is_none()
     }

@@ -156,6 +156,10 @@ impl Writer {
         if self.rewrite.as_ref().is_none_or(|rewrite| !rewrite.rolled || rewrite.base.is_none()) {
             return self;
         }
+        // Installing a new AOF makes its temporary file count for the reply barrier, whose deadline that file has
+        // ignored so far. The sync lets it start with its earlier writes durable, whatever the fsync policy. A file
+        // that cannot be synced is abandoned before the older files are deleted. The base file itself does not depend
+        // on this sync.
         self = self.sync_or_abandon(base::clock::monotonic());
         let Some(rewrite) = &mut self.rewrite else { return self };
         // If the AOF is abandoned during the installation, it must not delete this file.

@@ -77,6 +77,7 @@ impl Usage {
     /// Returns whether the log has taken a third of the surplus. The deletion of a short key takes more space in the log than it
     /// frees in the base file, so a rewrite that waited until the surplus is gone would never fit again.
     fn has_spent_surplus(self) -> bool {
+        // The surplus has already shrunk by the log, so half of what remains is a third of the original.
         self.surplus().is_some_and(|surplus| self.size.saturating_sub(self.base) >= surplus / 2)
     }
 
@@ -168,6 +169,7 @@ impl Writer {
     /// Returns `None` if the free space is unknown, or a rewrite would free none.
     fn measure(&self, now: Millis, is_rewriting: bool) -> Option<Usage> {
         let settings = self.node.settings();
+        // An AOF without a base file cannot be rewritten yet, and with `aof-disable-auto-gc` the replaced files remain.
         if !self.open.as_ref().is_some_and(OpenIncrement::is_listed)
             || settings.aof_disable_auto_gc.get()
         {
@@ -262,6 +264,7 @@ impl Writer {
         // Heartbeats make the AOF grow without any change.
         let has_changed = self.node.data().changes() != self.space.tried_changes
             || usage.size > self.space.tried_size + usage.step() / 2;
+        // Deletions that use up the surplus override the delay, unless the last rewrite has failed.
         let is_due = now >= self.space.retry_at
             || self.shared().status().last_rewrite_ok && usage.has_spent_surplus();
         has_changed && is_due && usage.free > SLACK_BYTES / 4
