@@ -167,6 +167,8 @@ impl<'n> Stream<'n> {
         let Some(db) = session.map(|session| session.db) else { return Ok(()) };
         // The threads pay off only for a backlog of full batches. They are not used with tiered storage, for requests
         // that may depend on each other, or if a client could notice the changed order.
+        // Tiered storage needs `prepare_stream_batch` before each batch, to wait for offloading and to load the cold
+        // values. Only `run_window` calls it, before it enters the batch; the apply threads run under exclusive access.
         let is_possible = self.input.len() - *done >= PARALLEL_BYTES_MIN
             && node.memory().cold_store().is_none()
             && self.window.is_full()

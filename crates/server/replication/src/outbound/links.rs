@@ -214,8 +214,9 @@ impl Links {
             sent_bytes += sent;
             let is_waited_for = throttles && link.is_progressing(now);
             let takes_too_much = link.exceeds(now, hard, &limits) && !is_waited_for;
-            // A closing link ends once its output is sent. Otherwise a replica is dropped if the disk backlog has lost
-            // its position, or if it exceeds its memory limit and cannot be moved to disk.
+            // A closing link ends once its output is sent and no other thread is writing a snapshot to it. Otherwise a
+            // replica is dropped if the disk backlog has lost its position, or if it exceeds its memory limit and
+            // cannot be moved to disk.
             if link.closing && link.snapshot_target.is_none() && link.unsent() == 0 {
                 ended.push((client, false));
             } else if link.is_lost()
@@ -244,6 +245,7 @@ impl Links {
 
     /// Returns whether any replica has not been sent all of the log.
     pub(super) fn owe(&self) -> bool {
+        // Despite its name, `pending_tls_bytes` counts all unsent bytes of the stream, with or without TLS.
         self.by_client.values().any(|link| link.pending_tls_bytes() > 0)
     }
 }
