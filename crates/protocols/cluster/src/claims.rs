@@ -18,6 +18,7 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         // A header from before the sender's promotion can arrive late on its other connection. It attributes the sender's
         // slots to the former primary, under a lower epoch. Accepting it would leave those slots without an owner.
+        // `MOVES` identifies a Redoubt node. Only its lower epoch proves that a header is old (see `process_epoch`).
         let predates_promotion = header.primary.is_some()
             && header.marks.has(MessageFlags::MOVES)
             && header.epoch < peer.epoch
@@ -280,6 +281,7 @@ impl Cluster {
             self.lose_slots(&lost.without(&stranded));
             self.take_abandoned(now, claimant, &given_up);
         } else {
+            // A replica leaves the deletion to its primary, and only records that any keys in these slots are stale.
             self.left = self.left.or(&lost);
         }
     }

@@ -1,6 +1,6 @@
 //! Slot ownership between a grant and the moment when the source learns that the target has accepted it.
 //!
-//! The target claims the slots with an epoch above that of the grant. Meanwhile, the source may get a higher epoch for
+//! The target claims the slots with at least the epoch of the grant. Meanwhile, the source may get a higher epoch for
 //! an unrelated reason, which would win the slots back while the target is serving them. The source therefore
 //! *withholds* them: it does not claim them with such an epoch, and it accepts the target's claim over its own. The
 //! grant is saved before it is sent, so a restarted source does the same. So does a promoted replica (`open_grants.rs`).

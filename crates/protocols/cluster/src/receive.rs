@@ -170,6 +170,9 @@ impl Cluster {
             self.changed(UnsavedChanges::Epoch);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
+        // A replica reports offset 0 until its first sync has finished, and is then listed by `CLUSTER SLOTS`. That
+        // reply reads the offset directly, and the routes do not depend on it. For them, `role_changed` below is
+        // redundant; it only causes an earlier check of the timers and another round of pings.
         let gains = peer.offset == 0 && header.offset > 0;
         (peer.offset, peer.was_linked) = (header.offset, self.facts.is_linked);
         peer.shard_epoch = peer.shard_epoch.max(header.current_epoch);

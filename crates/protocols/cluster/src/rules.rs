@@ -157,6 +157,9 @@ impl Cluster {
         let Some(change) = &self.placement.change else { return };
         let unconfirmed = self.peers.values().filter(|peer| !change.confirmed.contains(&peer.id));
         let unconfirmed: Vec<_> = unconfirmed.collect();
+        // After a failed save (`is_silent`), the new rules may not be on disk, and no save would precede the new
+        // routes. Ending the change would serve keys in slots that a restart with the previous rules would assign
+        // differently.
         if unconfirmed.is_empty() && !self.is_silent {
             self.placement.change = None;
             self.changed(UnsavedChanges::Critical);

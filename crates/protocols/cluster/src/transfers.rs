@@ -308,9 +308,9 @@ impl Cluster {
         }
     }
 
-    /// Grants the slots, once their clients are blocked and the target has all data. Returns the epoch above which the
-    /// target must claim them. The driver sends it only after the config file is saved and [`Cluster::announce_grant`]
-    /// has succeeded.
+    /// Grants the slots, once their clients are blocked and the target has all data. Returns the lowest epoch with
+    /// which the target may claim them. The driver sends it only after the config file is saved and
+    /// [`Cluster::announce_grant`] has succeeded.
     ///
     /// # Errors
     /// Returns the same errors as [`Cluster::advance_migration`].
@@ -436,7 +436,8 @@ impl Cluster {
         self.transfers.unconfirmed.push(taken);
         self.own_unpublished(&slots);
         self.enter_phase(name, Phase::Done, "");
-        // A later successor of this node gets a higher epoch, because the source has broadcast `above`.
+        // The new epoch exceeds that of every node, and is at least `above`, which the source has generated for this
+        // claim. A later successor of this node gets a higher epoch, because the source has broadcast `above`.
         let highest = self.nodes().map(|node| node.epoch).fold(above.saturating_sub(1), u64::max);
         self.myself.epoch = highest.saturating_add(1);
         self.current_epoch = self.current_epoch.max(self.myself.epoch);
@@ -465,8 +466,8 @@ impl Cluster {
         self.role_changed();
     }
 
-    /// Records that slots were granted to this node's primary, which is about to claim them with an epoch higher than
-    /// `above`.
+    /// Records that slots were granted to this node's primary, which is about to claim them with the epoch `above` or a
+    /// higher one.
     pub fn note_grant(&mut self, slots: SlotSet, above: u64) {
         self.transfers.grants.push_back((slots, above));
         if self.transfers.grants.len() > GRANTS_MAX {
@@ -526,6 +527,8 @@ impl Cluster {
             // The source or its successor can have a higher epoch while it withholds the slots.
             let open = self.recorded_slots(|grant| grant.above == above).and(&slots);
             let void = void.without(&open);
+            // A grant alone does not justify a claim: a primary that refuses slots without staged keys logs no
+            // revocation.
             granted = granted.or(&slots.without(&void).and(with_keys));
             if open.meets(with_keys) {
                 // Refusing the empty slots would make the source claim all slots of the grant again.
