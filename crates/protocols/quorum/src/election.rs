@@ -239,7 +239,8 @@ impl Quorum {
         if !self.may_vote() || marker.voter(vote.id).is_none() {
             return;
         }
-        // The author of a final marker may have left the mode, and be serving clients.
+        // `of_majority` returns `None` if this server is a majority by itself. Only a final marker, which ends lossless
+        // mode, has an `author`. Its vote is required, because it may have left the mode, and be serving clients.
         let wins = |votes: &BTreeSet<RunId>| {
             marker.of_majority(vote.id, |id| votes.contains(&id)) != Some(false)
                 && marker.author().is_none_or(|one| one.id == vote.id || votes.contains(&one.id))

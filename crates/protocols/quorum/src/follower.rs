@@ -226,6 +226,9 @@ impl Quorum {
     /// Stops an asynchronous primary that has started empty, if a group has a voter at its address. Its clients would
     /// otherwise take its replies for commits.
     pub(crate) fn detect_lost_disk(&mut self, host: &mut impl Host, request: &Request) {
+        // Every voter regularly receives heartbeats or, without a primary, pre-votes, so the other requests of an
+        // election are not needed. `Leave`, `Disable` and `Recovered` must not count: they go to a server that is no
+        // longer a voter, or whose group has ended.
         let is_for_voter =
             matches!(request.body, RequestBody::Heartbeat(_) | RequestBody::PreVote(_));
         let is_recent =

@@ -266,6 +266,8 @@ impl Quorum {
         }
         let is_late = |one: &&Learner| {
             // `LOSSLESS ADD` fails sooner if connections to the server fail and it has never responded.
+            // `LOSSLESS BOOTSTRAP` has the full timeout, so a server that is still starting can join. Its failure would
+            // also dismiss all servers that have already joined.
             let is_absent = one.has_failed && !one.has_joined && !is_bootstrap;
             now.since(one.progress_at) > if is_absent { CONNECT_TIMEOUT } else { STEP_TIMEOUT }
         };
