@@ -113,6 +113,7 @@ impl Sentinel {
         group.start_at = None;
         let primary = group.primary;
         if cause != Cause::Dispute {
+            // The election of a dispute (`dispute.rs`) replaces no primary, so it must not delay a real failover.
             group.not_before = now + Millis(group.settings.failover_timeout.0 * 2) + desync;
         }
         self.adopt_epoch(name, epoch);
@@ -235,7 +236,9 @@ impl Sentinel {
         // The primary may have replied since the last tick.
         self.check_subjective(primary, now);
         let Some(group) = self.groups.get(name) else { return };
-        // A restarted primary may not have the writes of its replicas.
+        // A restarted primary may not have the writes of its replicas, so it must not bring one up to date in a
+        // switchover. The exceptions are a user's request, and a primary that is down only because it cannot save and
+        // is not known to have lost data.
         let may_switch_over = failover.cause == Cause::Manual
             || self.is_down_by_disk(name, now)
             || group.reboot.is_none();
