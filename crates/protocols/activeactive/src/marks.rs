@@ -202,6 +202,8 @@ impl Progress {
     pub(crate) fn advance_alone(&mut self, settled: u64, writer: u32) {
         let Marks { lineage, complete, stable, is_shared, parent, .. } = self.marks;
         // Only a region that has had peers advances alone: its data is shared, or an earlier call has set its parent.
+        // Data that was never shared retains its records for the first peer. While `stable` is 0, the region can adopt
+        // that peer's lineage and send its writes as operations. Advancing would make a full sync necessary.
         if settled <= stable || !is_shared && parent.is_none() {
             return;
         }

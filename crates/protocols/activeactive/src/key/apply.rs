@@ -225,6 +225,7 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
     let mut element = editor.load(name);
     let tag = name.tag();
     let stamp = origin.stamp;
+    // This is read before `supersede` removes the edits that the write has observed.
     let was_edited = !element.edits.is_empty() || element.dispute.is_some() && tag.is_editable();
     // An assignment that a write has already superseded still removes what it has observed, but stores no value.
     let value = reset.value.filter(|_| !element.resets.covers(stamp));
@@ -257,6 +258,8 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
         if let Some(value) = value {
             element.add_dot(Dot { value: Some(value.to_vec()), ..dot });
         }
+        // A surviving assignment has just taken the visible value as its own. If edits have changed that, or it is
+        // disputed, other regions may resolve the same writes to another value, so the regions must compare theirs.
         if was_edited {
             element.open_dispute(Quality::Reordered, stamp.time);
         }

@@ -101,7 +101,9 @@ impl Replay<'_> {
         if is_applied || !kind.is_some_and(|kind| editor.admit(self.name, kind)) {
             return false;
         }
-        // The editing region decides what becomes of the value when it receives the deletion.
+        // The key was deleted concurrently. An edit that has created it, or that adds to a HyperLogLog, needs no
+        // earlier value and still runs. Otherwise the editing region decides what becomes of the value when it receives
+        // the deletion.
         if editor.key.kind().is_none() && !self.edit.is_creation && !self.edit.is_union {
             return false;
         }
@@ -280,6 +282,7 @@ pub(super) fn consider(
     let mut dispute = element.dispute.unwrap_or(undisputed);
     let mut visible = Visible::Unchanged;
     dispute.time = dispute.time.max(time);
+    // The writer, which breaks ties between equal qualities, is 0 until the local value has been proposed.
     if dispute.rank.1 == 0 {
         dispute.rank.1 = editor.receiver.writer;
     }
@@ -304,8 +307,10 @@ pub(super) fn consider(
             visible = Visible::Value(value.into());
             editor.outcome.conflicts += 1;
         }
+        // The local rank is lower, but the proposing region may still be writing the document. It then ignores a
+        // digest, and replies only to a value (`needs_answer`).
         None if editor.key.is_document() => editor.correct(name.clone(), Write::ProposeValue),
-        // Likewise, the proposing region may not have received an earlier digest.
+        // The digest is also sent again, because the proposing region may not have received an earlier one.
         None => editor.correct(name.clone(), Write::ProposeDigest),
     }
     element.dispute = Some(dispute);

@@ -124,6 +124,8 @@ impl Changes {
 
     /// Returns the result for an element that is no longer present. Expiries are joined after their keys and members.
     fn absence(&self, name: &Name) -> Visible<'static> {
+        // `Absent` lets the editor retain the expiry for a concurrent local write that has seen it and survives the
+        // removal of its key or member. Without such a write, the expiry is `Obsolete`, and is simply removed.
         let is_needed = match name.tag() {
             Tag::Expiry => !self.concurrent.is_empty(),
             Tag::MemberExpiry => {
@@ -142,6 +144,8 @@ impl Join<'_, '_> {
             return false;
         }
         let own = self.coverage(&self.seen, None);
+        // An element that this region has seen but no longer has was removed, and a copy would restore it. A rejoining
+        // region forgets its removals, so it copies every element.
         let is_new = |(name, stored): (Name, Stored<'_>)| {
             let element = Side::new(stored, &own).element;
             let is_unseen = element.contributions().all(|stamp| !own.covers(stamp));
@@ -279,6 +283,7 @@ impl Join<'_, '_> {
         local.element =
             rejoin.own_writes(&local.element, (&remote.element, is_sent), has_counterpart);
         // The edited value may lack confirmed edits. A HyperLogLog is united instead, and other regions compute a counter from its runs.
+        // The edits are dropped here and repeated from the backlog, unless a local assignment (a dot) is retained.
         let can_repeat = rejoin.has_operations
             && local.element.dots.is_empty()
             && !remote.element.is_counter()

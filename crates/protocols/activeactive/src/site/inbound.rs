@@ -315,6 +315,8 @@ impl Site {
         };
         let is_awaited = |session: &&Inbound| {
             let awaits = |own: &Progress| !own.delivered[session.peer];
+            // Opening a session sets `last_frame_us`, but delivers nothing. If that counted, a region that only
+            // reconnects would extend the wait forever. A full sync counts at once, because clients must wait for it.
             (session.sequence > 0 || session.is_full_sync())
                 && self.progress.within(&session.slots).present().any(awaits)
         };
