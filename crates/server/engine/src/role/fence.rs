@@ -166,7 +166,7 @@ impl Fence {
         // Without a sentinel, nothing would lift the block.
         if self.confirmed_at.load(Ordering::Acquire) != 0 {
             self.needs_recheck.store(true, Ordering::Release);
-            self.held_until.store((now + HELD_MAX).0, Ordering::Release);
+            self.held_until.fetch_max((now + HELD_MAX).0, Ordering::AcqRel);
             self.sentinel_waker.wake();
         }
     }
@@ -188,9 +188,9 @@ impl Fence {
     pub(crate) fn begin(&self, now: Millis) -> bool {
         let confirmed_at = Millis(self.confirmed_at.load(Ordering::Acquire));
         let was_paused = confirmed_at.0 != 0 && now.since(confirmed_at) > PAUSE_MIN;
-        // Every event loop notices the pause. The swap returns an expired time only to the first, which logs it.
-        // Each swap restarts the block at `HELD_MAX`, even if `extend_block` has made it longer.
-        was_paused && self.held_until.swap((now + HELD_MAX).0, Ordering::AcqRel) <= now.0
+        // Every event loop notices the pause, but only the first finds an expired time, and logs it. A longer block from
+        // `extend_block` must remain.
+        was_paused && self.held_until.fetch_max((now + HELD_MAX).0, Ordering::AcqRel) <= now.0
     }
 
     /// Notifies the embedded sentinel, if any, that `server` has switched over to `successor`.
@@ -274,6 +274,7 @@ mod tests {
         assert!(fence.holds(at(5_500)) && !fence.holds(at(5_502)));
         assert!(fence.begin(at(6_000)), "paused again, and the role is still unconfirmed");
         fence.extend_block(at(6_005));
+        assert!(!fence.begin(at(7_000)), "a further pause");
         assert!(fence.holds(at(60_000)), "another was elected");
         fence.confirm(at(60_010));
         assert!(!fence.holds(at(60_011)));

@@ -182,14 +182,14 @@ impl ReplicaLink {
     }
 
     /// Returns the number of stream bytes not yet sent to the replica.
-    pub(super) fn pending_tls_bytes(&self) -> u64 {
+    pub(super) fn unsent_bytes(&self) -> u64 {
         self.stream.as_ref().map_or(0, Source::lag) + self.unsent() as u64
     }
 
     /// Returns whether an event loop can send the rest of the stream itself.
     pub(super) fn is_quick_to_send(&self) -> bool {
         let is_plain = self.frames.is_none() && matches!(self.stream, Some(Source::Log(_)));
-        self.pending_tls_bytes()
+        self.unsent_bytes()
             <= if is_plain { INLINE_BYTES_MAX } else { INLINE_COSTLY_BYTES_MAX }
     }
 

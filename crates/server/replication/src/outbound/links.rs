@@ -245,8 +245,7 @@ impl Links {
 
     /// Returns whether any replica has not been sent all of the log.
     pub(super) fn owe(&self) -> bool {
-        // Despite its name, `pending_tls_bytes` counts all unsent bytes of the stream, with or without TLS.
-        self.by_client.values().any(|link| link.pending_tls_bytes() > 0)
+        self.by_client.values().any(|link| link.unsent_bytes() > 0)
     }
 }
 
