@@ -214,7 +214,7 @@ impl Model for MigrationModel {
                 let shard = &mut state.shards[index];
                 let (name, slot) = shard.holding.take()?;
                 let target = id(1 - index);
-                shard.append(shard.last().ledger.released(name, (target, target), &only(slot))?);
+                shard.append(shard.last().ledger.released(name, target, target, &only(slot))?);
             }
             Step::Query(source, at) => {
                 let shard = &mut state.shards[source];

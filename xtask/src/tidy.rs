@@ -1,8 +1,8 @@
 //! `cargo xtask tidy`: checks the repository rules that the compiler does not.
 //!
 //! It checks dependencies between crates (`layers.toml`), dependency cycles within crates, file and function lengths,
-//! file headers, banned words, unused settings, Markdown links and formatting. Each check reports all its findings, so
-//! one run shows everything that needs fixing.
+//! packed tuples, file headers, banned words, unused settings, Markdown links and formatting. Each check reports all its
+//! findings, so one run shows everything that needs fixing.
 
 mod cycles;
 mod dependencies;
@@ -11,6 +11,7 @@ mod length;
 mod links;
 mod modes;
 mod settings;
+mod tuples;
 mod words;
 
 use crate::source;
@@ -42,6 +43,7 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     verdicts.findings("tidy: modes", &modes::check(&files));
     verdicts.findings("tidy: file length", &length::files(&files));
     verdicts.findings("tidy: function length", &length::functions(&files));
+    verdicts.findings("tidy: tuples", &tuples::check(&files));
     verdicts.findings("tidy: file headers", &words::heads(&files));
     verdicts.findings("tidy: words", &words::check(&files));
     verdicts.findings("tidy: doctests", &words::doctests(&files));

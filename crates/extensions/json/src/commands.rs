@@ -128,17 +128,19 @@ impl Update<'_> {
     fn run<'a, T>(
         self,
         cx: &mut Context<'_>,
-        target: (&[u8], &str),
+        key: &[u8],
+        path: &str,
         prepare: impl FnMut(Target<'_>, &mut Plan<'a>) -> Result<Option<T>, JsonError>,
     ) -> Result<Results<T>, CommandError> {
-        self.run_with(cx, target, prepare, |changes, target, _| changes.record(target))
+        self.run_with(cx, key, path, prepare, |changes, target, _| changes.record(target))
     }
 
     /// Like [`Update::run`], but `record` decides how the change that produced a result is replicated.
     fn run_with<'a, T>(
         mut self,
         cx: &mut Context<'_>,
-        (key, path): (&[u8], &str),
+        key: &[u8],
+        path: &str,
         mut prepare: impl FnMut(Target<'_>, &mut Plan<'a>) -> Result<Option<T>, JsonError>,
         record: impl Fn(&mut Changes<'_>, Target<'_>, &T),
     ) -> Result<Results<T>, CommandError> {

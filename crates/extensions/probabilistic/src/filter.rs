@@ -84,7 +84,7 @@ pub(crate) trait Filter: ExtensionValue + Clone {
     }
 
     /// Returns whether `chunk` fits at a position from [`Filter::locate_chunk`].
-    fn fits(&self, (index, offset): (usize, usize), chunk: &[u8]) -> bool {
+    fn fits(&self, index: usize, offset: usize, chunk: &[u8]) -> bool {
         self.tables().nth(index).is_some_and(|table| chunk.len() <= table.len() - offset)
     }
 }

@@ -97,5 +97,5 @@ fn query<Q: Query + 'static>(
     let round =
         if cx.session.fan_out.is_some() { Round::parse(&mut arguments)? } else { Round::Complete };
     let query = parse(&target, arguments)?;
-    execute(cx, request, target.index, (Box::new(query), round))
+    execute(cx, request, target.index, Box::new(query), round)
 }

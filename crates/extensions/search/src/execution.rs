@@ -84,7 +84,8 @@ pub(crate) fn execute(
     cx: &mut Context<'_>,
     request: Request<'_>,
     index: Arc<Index>,
-    (query, round): (Box<dyn Query>, Round),
+    query: Box<dyn Query>,
+    round: Round,
 ) -> CommandResult {
     let state = State::of(cx.node)?;
     // The parsed query can outlive this call.

@@ -43,8 +43,8 @@ fn contents_of(catalog: &Catalog) -> Contents {
     for (name @ (db, index), definition) in shared {
         contents.insert(name_of(INDEX, *db, index), single_index(name, definition).encode());
         for alias in &definition.aliases {
-            let step = (*db, vec![ALIAS_ADD.into(), alias.clone(), index.clone()]);
-            contents.insert(name_of(ALIAS, *db, alias), encode_step(&step));
+            let words = [ALIAS_ADD.into(), alias.clone(), index.clone()];
+            contents.insert(name_of(ALIAS, *db, alias), encode_step(*db, &words));
         }
     }
     for (name, terms) in &*catalog.dictionaries {

@@ -81,7 +81,7 @@ impl Source {
     }
 
     /// Returns the source of the value by which a sortable field is sorted.
-    pub(crate) fn sortable((position, field): (usize, &Field)) -> Source {
+    pub(crate) fn sortable(position: usize, field: &Field) -> Source {
         if field.kind == FieldType::Numeric {
             Source::Number(position)
         } else {
@@ -125,7 +125,8 @@ pub(crate) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(crate) fn new(
         run: &'a Run<'a>,
-        (view, loader): &'a (View, Loader),
+        view: &'a View,
+        loader: &'a Loader,
         selection: &'a Selection,
         plan: &'a Plan,
     ) -> Reader<'a> {
@@ -175,8 +176,8 @@ impl<'a> Reader<'a> {
         if unread.is_empty() {
             return Ok(());
         }
-        let store = (&**self.run.index, self.run.node.data().keyspace());
-        self.loader.with(store, self.key(hit), clock, |document| {
+        let keyspace = self.run.node.data().keyspace();
+        self.loader.with(self.run.index, keyspace, self.key(hit), clock, |document| {
             for (source, column) in unread {
                 row[column] = self.value(document, source)?;
                 clock.spend(4)?;
@@ -264,7 +265,7 @@ impl<'a> Reader<'a> {
             }
             Source::Stored(field) => live(*field).and_then(|column| {
                 let text = column.stored.bytes(document)?;
-                self.cached((2 * field, &column.stored), hit.position, text.len(), || {
+                self.cached(2 * field, &column.stored, hit.position, text.len(), || {
                     Some(text.into())
                 })
             }),
@@ -296,7 +297,7 @@ impl<'a> Reader<'a> {
             }
             (Text::Bytes(text), _) => {
                 let load = || source.locator.load_copy(text, format, matcher.clock);
-                self.cached((2 * field + 1, &column.copies), position, text.len(), load)
+                self.cached(2 * field + 1, &column.copies, position, text.len(), load)
                     .map(|value| source.convert(value))
             }
             _ => None,
@@ -307,7 +308,8 @@ impl<'a> Reader<'a> {
     #[inline]
     fn cached(
         &self,
-        (id, texts): (usize, &Texts),
+        id: usize,
+        texts: &Texts,
         position: Position,
         bytes: usize,
         load: impl FnOnce() -> Option<Value>,

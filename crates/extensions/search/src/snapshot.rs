@@ -124,7 +124,7 @@ impl PrivateAux for Private {
         self.catalog
             .steps_from(&Catalog::default())
             .iter()
-            .for_each(|step| write(&encode_step(step)));
+            .for_each(|(db, words)| write(&encode_step(*db, words)));
         for ((db, name), index) in &self.indexes {
             index.save_graphs(|field, nodes| {
                 write(&resp::command(&[

@@ -141,7 +141,8 @@ pub(crate) struct Integral {
 impl Integral {
     /// Starts a bucket from `start` to `end`. `predecessor` is the sample that was read before it.
     pub(crate) fn new(
-        (start, end): (Timestamp, Timestamp),
+        start: Timestamp,
+        end: Timestamp,
         direction: Direction,
         predecessor: Option<Sample>,
     ) -> Integral {

@@ -110,8 +110,9 @@ impl Aggregation {
             if run.room() == 0 {
                 return Ok(run.rows);
             }
-            let start = Integral::new(run.clip(bucket), scope.direction, predecessor);
-            run.integrals().for_each(|integral| *integral = start);
+            let (start, end) = run.clip(bucket);
+            let initial = Integral::new(start, end, scope.direction, predecessor);
+            run.integrals().for_each(|integral| *integral = initial);
             while let Some(sample) = samples.next_if(|sample| bucket.contains(sample.at)) {
                 for column in
                     run.columns.iter_mut().filter(|column| column.aggregator.accepts(sample.value))
@@ -213,7 +214,7 @@ impl Run<'_> {
     fn estimate(&mut self, bucket: Bucket) -> f64 {
         let (start, end) = self.clip(bucket);
         match (self.around(start).before, self.around(end).after) {
-            ([Some(before), _], [Some(after), _]) => mean_on_line((before, after), (start, end)),
+            ([Some(before), _], [Some(after), _]) => mean_on_line(before, after, start, end),
             ([Some(near), Some(far)], _) if start - near.at < (near.at - far.at) / 2 => near.value,
             (_, [Some(near), Some(far)]) if near.at - end < (far.at - near.at) / 2 => near.value,
             _ => f64::NAN,
@@ -252,10 +253,11 @@ impl Run<'_> {
         let count = usize::try_from(steps + 1).unwrap_or(usize::MAX).min(self.room());
         budget.reserve(count.saturating_mul((1 + self.columns.len()) * size_of::<f64>()))?;
         for _ in 0..count {
-            self.report(
-                bucket,
-                line.map_or(f64::NAN, |line| mean_on_line(line, self.clip(bucket))),
-            );
+            let mean = line.map_or(f64::NAN, |(before, after)| {
+                let (start, end) = self.clip(bucket);
+                mean_on_line(before, after, start, end)
+            });
+            self.report(bucket, mean);
             bucket = grid.bucket(if is_forward { bucket.end() } else { (bucket.first - 1).max(0) });
         }
         Ok(())
@@ -267,6 +269,6 @@ impl Run<'_> {
     clippy::manual_midpoint,
     reason = "`midpoint` rounds differently than Redis for extreme values"
 )]
-fn mean_on_line((one, other): (Sample, Sample), (start, end): (Timestamp, Timestamp)) -> f64 {
+fn mean_on_line(one: Sample, other: Sample, start: Timestamp, end: Timestamp) -> f64 {
     (interpolate(one, other, start).value + interpolate(one, other, end).value) / 2.0
 }

@@ -108,9 +108,9 @@ impl Chunk {
             let wanted = (2 * end.div_ceil(64)).min(self.size.div_ceil(8));
             self.words.reserve_exact(wanted - self.words.len());
         }
-        for field in code {
-            write_bits(&mut self.words, self.bits, field);
-            self.bits += field.1 as usize;
+        for (field, width) in code {
+            write_bits(&mut self.words, self.bits, field, width);
+            self.bits += width as usize;
         }
         if self.len == 0 {
             self.first = sample;

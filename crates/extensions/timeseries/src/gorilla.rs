@@ -136,7 +136,7 @@ impl<'a> BitReader<'a> {
 }
 
 /// Writes a field at bit `position`, which is the end of the data in `words`.
-pub(crate) fn write_bits(words: &mut Vec<u64>, position: usize, (field, width): (u64, u32)) {
+pub(crate) fn write_bits(words: &mut Vec<u64>, position: usize, field: u64, width: u32) {
     let field = low_bits(field, width);
     let shift = position % 64;
     if let Some(word) = words.last_mut().filter(|_| shift > 0) {
@@ -157,14 +157,14 @@ pub(crate) fn copy_bits(
     range: Range<usize>,
 ) {
     let peek = |at| BitReader::new(source, at).peek();
-    let field = |at, width: usize| (peek(at), u32::try_from(width).unwrap_or(u64::BITS));
+    let width = |bits: usize| u32::try_from(bits).unwrap_or(u64::BITS);
     // The head fills the last word, so that the rest is written in entire words.
     let head = (position.next_multiple_of(64) - position).min(range.len());
     let body = (range.len() - head) / 64;
     let tail = (range.len() - head) % 64;
-    write_bits(words, position, field(range.start, head));
+    write_bits(words, position, peek(range.start), width(head));
     words.extend((0..body).map(|word| peek(range.start + head + word * 64)));
-    write_bits(words, position + range.len() - tail, field(range.end - tail, tail));
+    write_bits(words, position + range.len() - tail, peek(range.end - tail), width(tail));
 }
 
 fn low_bits(field: u64, width: u32) -> u64 {
@@ -210,9 +210,9 @@ mod tests {
         let mut words = Vec::new();
         let mut position = 0;
         let [mut encoder, mut decoder] = [Cursor::at_first(Sample::default()); 2];
-        for field in samples.iter().flat_map(|sample| encoder.encode(*sample)) {
-            write_bits(&mut words, position, field);
-            position += field.1 as usize;
+        for (field, width) in samples.iter().flat_map(|sample| encoder.encode(*sample)) {
+            write_bits(&mut words, position, field, width);
+            position += width as usize;
         }
         let mut reader = BitReader::new(&words, 0);
         for sample in samples {

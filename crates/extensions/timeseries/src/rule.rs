@@ -52,7 +52,7 @@ impl Rule {
             if let Some(integral) = self.accumulator.integral() {
                 let last =
                     Some(integral.previous).filter(|last| self.has_samples && !last.value.is_nan());
-                *integral = Integral::new((bucket.first, bucket.end()), Direction::Forward, last);
+                *integral = Integral::new(bucket.first, bucket.end(), Direction::Forward, last);
             } else {
                 self.accumulator.reset(self.aggregator);
             }
@@ -130,8 +130,7 @@ impl Rule {
         let mut has_samples = false;
         if let Some(integral) = accumulator.integral() {
             let predecessor = source.beyond(bucket.first, Direction::Reverse).next();
-            *integral =
-                Integral::new((bucket.first, bucket.end()), Direction::Forward, predecessor);
+            *integral = Integral::new(bucket.first, bucket.end(), Direction::Forward, predecessor);
         }
         for sample in source.range(bucket.first..=bucket.last, Direction::Forward) {
             accumulator.add(self.aggregator, sample);

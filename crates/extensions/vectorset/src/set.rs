@@ -66,7 +66,9 @@ impl VectorSet {
     /// `prepared` is used only if the graph has not changed since, so that a replica computes the same links.
     pub(crate) fn add(
         &mut self,
-        (name, values, ef): (&[u8], &[f32], usize),
+        name: &[u8],
+        values: &[f32],
+        ef: usize,
         attributes: Option<&[u8]>,
         prepared: Option<Prepared>,
     ) -> bool {

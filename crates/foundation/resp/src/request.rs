@@ -170,7 +170,8 @@ impl Arguments {
 
     /// Returns the argument at `index`. `buffer` must be the slice from which the request was parsed.
     pub fn get<'a>(&'a self, buffer: &'a [u8], index: usize) -> Option<&'a [u8]> {
-        word(self.bytes(buffer), *self.ranges.get(index)?)
+        let &(begin, end) = self.ranges.get(index)?;
+        word(self.bytes(buffer), begin, end)
     }
 
     /// Returns all arguments in order. `buffer` must be the slice from which the request was parsed; an argument whose
@@ -180,7 +181,7 @@ impl Arguments {
         buffer: &'a [u8],
     ) -> impl ExactSizeIterator<Item = &'a [u8]> + DoubleEndedIterator + Clone {
         let bytes = self.bytes(buffer);
-        self.ranges.iter().map(move |span| word(bytes, *span).unwrap_or_default())
+        self.ranges.iter().map(move |&(begin, end)| word(bytes, begin, end).unwrap_or_default())
     }
 
     /// Returns the bytes that the ranges refer to.
@@ -208,7 +209,7 @@ impl Arguments {
     }
 }
 
-fn word(bytes: &[u8], (begin, end): Span) -> Option<&[u8]> {
+fn word(bytes: &[u8], begin: u32, end: u32) -> Option<&[u8]> {
     bytes.get(begin as usize..end as usize)
 }
 

@@ -128,7 +128,7 @@ pub(crate) fn collect(
         modules::collect(page, connection);
     }
     for (name, text) in &selection.scripts {
-        script::collect(page, connection, (name, text), selection.scripts_read)?;
+        script::collect(page, connection, name, text, selection.scripts_read)?;
     }
     Ok(())
 }
@@ -149,8 +149,15 @@ fn key_groups(
     on_error: &dyn Fn(String),
 ) {
     let started = base::clock::monotonic();
-    let limits = (databases, selection.batch, selection.groups_max);
-    if let Err(text) = keys::groups::collect(page, connection, &selection.groups, limits) {
+
+    if let Err(text) = keys::groups::collect(
+        page,
+        connection,
+        &selection.groups,
+        databases,
+        selection.batch,
+        selection.groups_max,
+    ) {
         on_error(format!("key groups: {text}"));
     }
     let took = base::clock::monotonic().since(started).0;

@@ -72,7 +72,7 @@ pub(crate) fn latency(page: &mut Page, connection: &mut Connection, info: &Info<
             .filter_map(|(bound, count)| number(bound).zip(number(count)))
             .collect();
         let labels = [("cmd", &*command)];
-        page.histogram("commands_latencies_usec", &labels, &buckets, (calls, usec(info, &command)));
+        page.histogram("commands_latencies_usec", &labels, &buckets, calls, usec(info, &command));
     }
 }
 

@@ -82,7 +82,7 @@ impl Page {
     /// Adds a single sample.
     pub(crate) fn number(&mut self, name: &str, kind: Kind, value: f64, labels: &Labels<'_>) {
         let written = self.written(labels, None);
-        self.add(name, kind, (SortKey::default(), written), value);
+        self.add(name, kind, SortKey::default(), written, value);
     }
 
     /// Adds a summary: quantiles, with the count and sum of the observations.
@@ -91,16 +91,10 @@ impl Page {
         name: &str,
         labels: &Labels<'_>,
         quantiles: &[(f64, f64)],
-        (count, sum): (f64, f64),
+        count: f64,
+        sum: f64,
     ) {
-        self.add_distribution(
-            name,
-            Kind::Summary,
-            labels,
-            ("", "quantile"),
-            quantiles,
-            (count, sum),
-        );
+        self.add_distribution(name, Kind::Summary, labels, quantiles, count, sum);
     }
 
     /// Adds a histogram: cumulative buckets, with the count and sum of the observations.
@@ -109,18 +103,12 @@ impl Page {
         name: &str,
         labels: &Labels<'_>,
         buckets: &[(f64, f64)],
-        (count, sum): (f64, f64),
+        count: f64,
+        sum: f64,
     ) {
         let mut buckets = buckets.to_vec();
         buckets.push((f64::INFINITY, count));
-        self.add_distribution(
-            name,
-            Kind::Histogram,
-            labels,
-            ("_bucket", "le"),
-            &buckets,
-            (count, sum),
-        );
+        self.add_distribution(name, Kind::Histogram, labels, &buckets, count, sum);
     }
 
     fn add_distribution(
@@ -128,21 +116,24 @@ impl Page {
         name: &str,
         kind: Kind,
         labels: &Labels<'_>,
-        (ending, bound): (&str, &str),
+
         steps: &[(f64, f64)],
-        (count, sum): (f64, f64),
+        count: f64,
+        sum: f64,
     ) {
+        let (ending, bound) =
+            if kind == Kind::Histogram { ("_bucket", "le") } else { ("", "quantile") };
         let series = self.written(labels, None);
         let sort_key = |position| SortKey { series: series.clone(), position };
         for (position, (at, value)) in steps.iter().enumerate() {
             let written = self.written(labels, Some((bound, &Number(*at).to_string())));
-            self.add(name, kind, (sort_key(position), format!("{ending}{written}")), *value);
+            self.add(name, kind, sort_key(position), format!("{ending}{written}"), *value);
         }
-        self.add(name, kind, (sort_key(steps.len()), format!("_sum{series}")), sum);
-        self.add(name, kind, (sort_key(steps.len() + 1), format!("_count{series}")), count);
+        self.add(name, kind, sort_key(steps.len()), format!("_sum{series}"), sum);
+        self.add(name, kind, sort_key(steps.len() + 1), format!("_count{series}"), count);
     }
 
-    fn add(&mut self, name: &str, kind: Kind, line: (SortKey, String), value: f64) {
+    fn add(&mut self, name: &str, kind: Kind, sort_key: SortKey, line: String, value: f64) {
         let name = if self.namespace.is_empty() {
             name.to_owned()
         } else {
@@ -151,7 +142,7 @@ impl Page {
         let family =
             self.families.entry(name).or_insert_with(|| Family { kind, samples: BTreeMap::new() });
         if family.kind == kind {
-            family.samples.insert(line, value);
+            family.samples.insert((sort_key, line), value);
         }
     }
 
@@ -228,8 +219,8 @@ mod tests {
         page.gauge("a", f64::INFINITY, &[]);
         page.label_all("group", "g");
         page.gauge("c", 1.0, &[("group", "own")]);
-        page.summary("s", &[("cmd", "get")], &[(50.0, 1.5)], (3.0, 4.0));
-        page.histogram("h", &[], &[(1.0, 2.0), (16.0, 3.0)], (3.0, 9.0));
+        page.summary("s", &[("cmd", "get")], &[(50.0, 1.5)], 3.0, 4.0);
+        page.histogram("h", &[], &[(1.0, 2.0), (16.0, 3.0)], 3.0, 9.0);
         let expected = r#"# TYPE redis_a gauge
 redis_a +Inf
 # TYPE redis_b_total counter

@@ -13,7 +13,8 @@ const NOTHING: f64 = 2.0;
 pub(crate) fn collect(
     page: &mut Page,
     connection: &mut Connection,
-    (name, text): (&str, &str),
+    name: &str,
+    text: &str,
     reads: bool,
 ) -> Result<(), String> {
     let command = if reads { "EVAL_RO" } else { "EVAL" };

@@ -189,7 +189,7 @@ impl Service {
         page.counter("exporter_scrapes_total", counts.scrapes, &[]);
         page.counter("target_scrape_request_errors_total", counts.refused, &[]);
         let timed = if is_timed { counts.scrapes } else { 0.0 };
-        page.summary("exporter_scrape_duration_seconds", &[], &[], (timed, counts.seconds));
+        page.summary("exporter_scrape_duration_seconds", &[], &[], timed, counts.seconds);
         page
     }
 

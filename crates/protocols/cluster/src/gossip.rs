@@ -115,7 +115,7 @@ impl Cluster {
             self.schedule.summary.filter(|one| one.digest == digest).map(|one| one.replied);
         let mut oldest = Some(now);
         for peer in self.peers.values_mut().filter(|peer| !peer.has_failed()) {
-            note_reply(peer, now, (unix, replied.unwrap_or_default()), self.schedule.last_change);
+            note_reply(peer, now, unix, replied.unwrap_or_default(), self.schedule.last_change);
             oldest = oldest.min(peer.last_pong);
         }
         let replied = replied.max(oldest.map(|at| Millis(self.unix(now, at))));
@@ -151,7 +151,7 @@ impl Cluster {
             let Some(peer) = self.peers.get_mut(&entry.id) else { continue };
             if !is_down {
                 let replied = Millis(u64::from(entry.pong_s) * 1000);
-                note_reply(peer, now, (self.facts.unix, replied), self.schedule.last_change);
+                note_reply(peer, now, self.facts.unix, replied, self.schedule.last_change);
             }
             let has_moved = peer.health != Health::Fine
                 && !is_down
@@ -205,12 +205,7 @@ impl Cluster {
 
 /// Records that `peer` has replied to another node at the Unix time `replied`, which saves a ping. It does not if the health of
 /// the peer is in doubt, or if no heartbeats have been exchanged with it since `last_change`.
-fn note_reply(
-    peer: &mut Node,
-    now: Millis,
-    (unix, replied): (Millis, Millis),
-    last_change: Millis,
-) {
+fn note_reply(peer: &mut Node, now: Millis, unix: Millis, replied: Millis, last_change: Millis) {
     let is_plausible = replied > Millis(0) && replied <= unix + AHEAD_MAX;
     let is_current = peer.lease_start > Some(last_change);
     if is_plausible && is_current && peer.pinged.is_none() && peer.reports.is_empty() {

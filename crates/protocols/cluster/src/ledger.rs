@@ -123,7 +123,8 @@ impl Ledger {
     pub fn released(
         &self,
         name: RunId,
-        (target, node): (RunId, NodeId),
+        target: RunId,
+        node: NodeId,
         slots: &SlotSet,
     ) -> Option<Ledger> {
         let mut next = slots.without(&self.owned).is_empty().then(|| self.yielded(slots))?;
@@ -281,11 +282,13 @@ mod tests {
     fn released_slots_are_retained_until_the_export_is_concluded() {
         let all: SlotSet = (0..100).collect();
         let some: SlotSet = (10..20).collect();
-        let target = (id(b'b'), id(b'c'));
-        let ledger = Ledger::new(id(b'a'), all.clone()).released(id(b'1'), target, &some).unwrap();
+        let target = id(b'b');
+        let node = id(b'c');
+        let ledger =
+            Ledger::new(id(b'a'), all.clone()).released(id(b'1'), target, node, &some).unwrap();
         assert!(!ledger.owned.meets(&some) && ledger.retained() == all);
         assert_eq!(
-            ledger.released(id(b'2'), target, &some),
+            ledger.released(id(b'2'), target, node, &some),
             None,
             "the slots are released only once"
         );
@@ -299,7 +302,7 @@ mod tests {
         let all: SlotSet = (0..100).collect();
         let some: SlotSet = (10..20).collect();
         let migrate = |source: &Ledger, target: &Ledger| {
-            let source = source.released(id(b'1'), (target.id, id(b'c')), &some).unwrap();
+            let source = source.released(id(b'1'), target.id, id(b'c'), &some).unwrap();
             let import =
                 Import { name: id(b'1'), sequence: source.exports[0].sequence, source: source.id };
             (source.concluded(id(b'1'), true), target.acquired(import, 0, &some))

@@ -52,7 +52,8 @@ impl Cluster {
         }
         self.reconcile(now, !was_primary);
         if let Some(ledger) = self.ledger().filter(|_| !was_primary) {
-            self.resume_ledger(&ledger, keys());
+            let (found, staged) = keys();
+            self.resume_ledger(&ledger, &found, &staged);
         }
         self.role_changed();
         self.finish();
@@ -135,7 +136,7 @@ impl Cluster {
     }
 
     /// Continues the migrations and the cleanup that earlier primaries have left unfinished.
-    fn resume_ledger(&mut self, ledger: &Ledger, (found, staged): (SlotSet, SlotSet)) {
+    fn resume_ledger(&mut self, ledger: &Ledger, found: &SlotSet, staged: &SlotSet) {
         self.lose_slots(&found.without(&ledger.retained()));
         self.transfers.unpublished = SlotSet::default();
         self.own_unpublished(&staged.and(&ledger.owned));
@@ -143,7 +144,7 @@ impl Cluster {
         for export in &ledger.exports {
             self.transfers.known.retain(|one| one.name != export.name);
             let transfer =
-                self.add_transfer(export.name, export.slots.clone(), (self.myself.id, export.node));
+                self.add_transfer(export.name, export.slots.clone(), self.myself.id, export.node);
             (transfer.phase, transfer.is_unattended) = (Phase::Granted, true);
         }
     }

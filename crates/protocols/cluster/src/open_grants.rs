@@ -166,7 +166,7 @@ impl Cluster {
     fn resume_grant(&mut self, grant: Grant) {
         // This node may have run the migration in an earlier term as the primary.
         self.transfers.known.retain(|one| one.name != grant.name);
-        let one = self.add_transfer(grant.name, grant.slots, (self.myself.id, grant.target));
+        let one = self.add_transfer(grant.name, grant.slots, self.myself.id, grant.target);
         one.phase = Phase::Granted;
         one.granted_above = Some(grant.above);
         one.is_unattended = true;

@@ -209,7 +209,8 @@ impl Cluster {
         &mut self,
         name: RunId,
         slots: SlotSet,
-        (source, target): (NodeId, NodeId),
+        source: NodeId,
+        target: NodeId,
     ) -> &mut Transfer {
         let now = self.facts.unix;
         self.transfers.known.push_front(Transfer {

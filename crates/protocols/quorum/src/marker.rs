@@ -184,7 +184,8 @@ impl Marker {
     /// because a voter whose log has a higher term can still be elected without them.
     pub fn commit_offset(
         &self,
-        (own, term_start): (RunId, Offset),
+        own: RunId,
+        term_start: Offset,
         durable: Offset,
         acks: &[(RunId, Offset)],
     ) -> Option<Offset> {

@@ -119,7 +119,7 @@ impl MemoryHost {
         let marker = Arc::clone(marker);
         let end = self.end();
         if let Some(tenure) = &mut self.tenure {
-            let commit = marker.commit_offset((id, tenure.start), end, &self.acks);
+            let commit = marker.commit_offset(id, tenure.start, end, &self.acks);
             tenure.commit = tenure.commit.max(commit.unwrap_or_default());
         }
     }

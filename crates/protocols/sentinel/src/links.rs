@@ -138,7 +138,7 @@ impl Sentinel {
             let Some(group) = self.groups.get(&instance.group) else { return };
             (group.settings.auth_user.clone(), group.settings.auth_pass.clone())
         };
-        self.send_auth(id, is_command, Purpose::Ignored, (user, password));
+        self.send_auth(id, is_command, Purpose::Ignored, user, password);
     }
 
     /// Authenticates with a sentinel that requires it. An embedded sentinel accepts the users of its server, and so
@@ -149,8 +149,9 @@ impl Sentinel {
             && instance.is_sentinel()
             && !instance.command.pending.contains(&Purpose::Login)
         {
-            let credentials = (group.settings.auth_user.clone(), group.settings.auth_pass.clone());
-            self.send_auth(id, true, Purpose::Login, credentials);
+            let user = group.settings.auth_user.clone();
+            let password = group.settings.auth_pass.clone();
+            self.send_auth(id, true, Purpose::Login, user, password);
         }
     }
 
@@ -159,7 +160,8 @@ impl Sentinel {
         id: InstanceId,
         is_command: bool,
         why: Purpose,
-        (user, password): (Vec<u8>, Vec<u8>),
+        user: Vec<u8>,
+        password: Vec<u8>,
     ) {
         if password.is_empty() {
             return;

@@ -158,10 +158,14 @@ pub struct Start {
 }
 
 impl Start {
-    /// Creates the startup check. `head` describes the server's dataset, `group` is its replication group with the
+    /// Creates the startup check. `head` describes the server's dataset, `group` is its replication group, `epoch` is the
     /// latest epoch that the server has seen, and `configured` is the primary in its configuration file.
-    pub fn new(head: DatasetHeader, group: (RunId, u64), configured: Option<HostPort>) -> Start {
-        let (group, epoch) = group;
+    pub fn new(
+        head: DatasetHeader,
+        group: RunId,
+        epoch: u64,
+        configured: Option<HostPort>,
+    ) -> Start {
         let position = head.history.map(|(replid, offset)| Position {
             group: Some(group),
             epoch,

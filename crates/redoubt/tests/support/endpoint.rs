@@ -19,7 +19,7 @@ pub fn open_endpoint(server: &Server) -> u16 {
 }
 
 pub fn connect(port: u16) -> Connection {
-    Client::connect(("127.0.0.1", port))
+    Client::connect("127.0.0.1", port)
 }
 
 /// Starts three primaries and a replica of the first, and returns them with the ports of their endpoints.

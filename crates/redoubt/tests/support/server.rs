@@ -131,7 +131,7 @@ impl Server {
                 .spawn()
                 .unwrap();
             let mut process = Process(child);
-            if wait_for(&mut process.0, (host, port), &auth) {
+            if wait_for(&mut process.0, host, port, &auth) {
                 return Ok(Server { process, host: host.to_owned(), port, dir, output });
             }
             output_text = output.text();
@@ -154,7 +154,7 @@ impl Server {
 
     /// Opens a connection.
     pub fn connect(&self) -> Client<TcpStream> {
-        Client::connect((self.host.as_str(), self.port))
+        Client::connect(&self.host, self.port)
     }
 
     /// Returns the text that a status command replies. Repeats the command if a role change closes the connection.
@@ -263,12 +263,12 @@ impl Server {
 }
 
 /// Waits until the server has loaded its data. Returns false if it exits instead.
-fn wait_for(child: &mut Child, at: (&str, u16), auth: &str) -> bool {
+fn wait_for(child: &mut Child, host: &str, port: u16, auth: &str) -> bool {
     base::poll::value(|| {
         if child.try_wait().unwrap().is_some() {
             return Some(false);
         }
-        let mut client = Client::new(TcpStream::connect(at).ok()?);
+        let mut client = Client::new(TcpStream::connect((host, port)).ok()?);
         client.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         // The server returns LOADING while it loads, and resets the connection if it exits.
         write!(client.stream, "{auth}PING\r\nQUIT\r\n").ok()?;
@@ -367,8 +367,8 @@ pub fn ask(client: &mut Client<TcpStream>, line: &str) -> String {
 }
 
 impl Client<TcpStream> {
-    pub fn connect(address: (&str, u16)) -> Client<TcpStream> {
-        let stream = TcpStream::connect(address).unwrap();
+    pub fn connect(host: &str, port: u16) -> Client<TcpStream> {
+        let stream = TcpStream::connect((host, port)).unwrap();
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.set_write_timeout(Some(TIMEOUT)).unwrap();

@@ -14,8 +14,8 @@ fn ok() -> Value {
 }
 
 /// Connects, sends `PING` and returns the replies.
-fn pings(at: (&str, u16)) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(at)?;
+fn pings(host: &str, port: u16) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect((host, port))?;
     stream.write_all(b"PING\r\nQUIT\r\n").unwrap();
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
@@ -33,7 +33,7 @@ fn the_first_connection_is_served() {
         let _server = Process(server.spawn().unwrap());
         let mut reply = None;
         let mut try_it = || {
-            reply = pings(("127.0.0.1", port)).ok();
+            reply = pings("127.0.0.1", port).ok();
             reply.is_some()
         };
         wait_until(&mut try_it, || "the server is not listening".to_owned());
@@ -44,10 +44,10 @@ fn the_first_connection_is_served() {
 #[test]
 fn every_address_of_a_name_is_served() {
     let server = Server::start(&["--bind", "localhost"]);
-    assert_eq!(pings(("127.0.0.1", server.port)).unwrap(), "+PONG\r\n+OK\r\n");
+    assert_eq!(pings("127.0.0.1", server.port).unwrap(), "+PONG\r\n+OK\r\n");
     // Not every host has IPv6.
     if TcpListener::bind("[::1]:0").is_ok() && has_v6_localhost() {
-        assert_eq!(pings(("::1", server.port)).unwrap(), "+PONG\r\n+OK\r\n");
+        assert_eq!(pings("::1", server.port).unwrap(), "+PONG\r\n+OK\r\n");
     }
 }
 
@@ -67,7 +67,7 @@ fn no_connection_is_refused_while_the_addresses_change() {
     thread::scope(|scope| {
         scope.spawn(move || {
             while is_over.try_recv() == Err(TryRecvError::Empty) {
-                let reply = pings(("127.0.0.1", port));
+                let reply = pings("127.0.0.1", port);
                 assert_eq!(reply.unwrap(), "+PONG\r\n+OK\r\n");
                 served.fetch_add(1, Ordering::Relaxed);
             }
@@ -82,9 +82,9 @@ fn no_connection_is_refused_while_the_addresses_change() {
         }
         drop(running);
     });
-    assert!(pings(("127.0.0.2", server.port)).is_ok());
+    assert!(pings("127.0.0.2", server.port).is_ok());
     control.set("bind", "127.0.0.1");
-    let is_closed = || pings(("127.0.0.2", server.port)).is_err();
+    let is_closed = || pings("127.0.0.2", server.port).is_err();
     wait_until(is_closed, || "a removed address still accepts connections".to_owned());
 }
 
@@ -101,12 +101,12 @@ fn a_failed_bind_change_has_no_effect() {
             Value::Error(refused.into()),
             "{bind}"
         );
-        assert!(pings(("127.0.0.2", server.port)).is_err(), "{bind}");
+        assert!(pings("127.0.0.2", server.port).is_err(), "{bind}");
     }
     let args = ["bind", "127.0.0.1"].map(|word| Value::Bulk(word.into()));
     assert_eq!(control.call(&["config", "get", "bind"]), Value::Array(args.into()));
     Client::new(TcpStream::connect(("127.0.0.1", server.port)).unwrap());
-    assert_eq!(pings(("127.0.0.1", server.port)).unwrap(), "+PONG\r\n+OK\r\n");
+    assert_eq!(pings("127.0.0.1", server.port).unwrap(), "+PONG\r\n+OK\r\n");
 }
 
 #[test]

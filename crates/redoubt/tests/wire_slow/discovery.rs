@@ -33,7 +33,7 @@ fn every_tool_finds_the_primary_of_every_deployment() {
     let replica = replica_of(&primary, &options);
     let chained = replica_of(&replica, &options);
     let _monitoring = start(&["--sentinel-port", &sentinel_port, "--sentinel-requirepass", "own"]);
-    let mut sentinel = Client::connect(("127.0.0.1", sentinel_port.parse().unwrap()));
+    let mut sentinel = Client::connect("127.0.0.1", sentinel_port.parse().unwrap());
     assert_eq!(ask(&mut sentinel, "auth own"), "OK");
     let monitor = format!("sentinel monitor g 127.0.0.1 {} 1", primary.port);
     assert_eq!(ask(&mut sentinel, &monitor), "OK");

@@ -47,7 +47,7 @@ impl Report {
         Report::parse(doctor(&[&["--json"], args].concat()))
     }
 
-    fn parse((code, text): (Option<i32>, String)) -> Report {
+    fn parse(code: Option<i32>, text: String) -> Report {
         let report = Report(serde_json::from_str(&text).expect(&text));
         assert_eq!(code == Some(0), report.names().is_empty(), "{text}");
         report

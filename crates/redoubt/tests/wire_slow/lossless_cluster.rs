@@ -73,7 +73,7 @@ fn the_elected_voter_takes_over_the_slots() {
     first[0].wait("set hello world", |reply| reply == "OK");
     // Clients of the endpoint continue to wait on the new primary.
     let mut poppers = [&first[0], &second[0]].map(|node| {
-        let mut client = Client::connect(("127.0.0.1", open_endpoint(&node.server)));
+        let mut client = Client::connect("127.0.0.1", open_endpoint(&node.server));
         client.send(&request(&["blpop", "{hello}jobs", "0"]));
         client
     });

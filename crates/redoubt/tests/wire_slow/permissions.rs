@@ -205,7 +205,7 @@ impl Clients {
     fn run(&mut self, case: &Case, wrapper: Wrapper) -> Option<Outcome> {
         let entry = &mut self.1[case.user];
         let client = entry.get_or_insert_with(|| {
-            let mut client = Client::connect(("127.0.0.1", self.0));
+            let mut client = Client::connect("127.0.0.1", self.0);
             assert_eq!(ask(&mut client, &format!("auth {} pw", USERS[case.user].0)), "OK");
             client
         });
@@ -362,10 +362,10 @@ fn the_endpoint_forwards_and_merges_with_the_rights_of_a_direct_request() {
     // A command on copies does not reveal more than the user could read.
     nodes[3].ok("acl setuser none +sintercard");
     assert!(
-        ask(&mut Client::connect(("127.0.0.1", clients.0)), "sintercard 2 app:a app:b")
+        ask(&mut Client::connect("127.0.0.1", clients.0), "sintercard 2 app:a app:b")
             .starts_with("Integer")
     );
-    let mut client = Client::connect(("127.0.0.1", clients.0));
+    let mut client = Client::connect("127.0.0.1", clients.0);
     ask(&mut client, "auth none pw");
     assert!(ask(&mut client, "sintercard 2 app:a app:b").starts_with("NOPERM"));
 }

@@ -20,7 +20,8 @@ fn connect_unix(server: &Server) -> Client<UnixStream> {
 /// Sends a request `count` times, and only then reads the replies.
 fn send_all_then_read<S: Read + Write>(
     client: &mut Client<S>,
-    (request, reply): (&[u8], &[u8]),
+    request: &[u8],
+    reply: &[u8],
     count: usize,
 ) {
     client.send(&request.repeat(count));
@@ -43,16 +44,16 @@ fn a_pipeline_can_be_sent_before_any_reply_is_read() {
         (&["lrange", "l", "0", "-1"], &list),
         (&["getset", "k", &value], &response),
     ] {
-        send_all_then_read(&mut connect_unix(&server), (&request(args), reply), 1_500);
+        send_all_then_read(&mut connect_unix(&server), &request(args), reply, 1_500);
     }
     // Over TCP, both sides buffer several megabytes.
     let echo = request(&["echo", &value]);
-    send_all_then_read(&mut server.connect(), (&echo, &response), 3_000);
+    send_all_then_read(&mut server.connect(), &echo, &response, 3_000);
     other.set("appendfsync", "always");
     let append = request(&["setrange", "k", "0", &value]);
     let both = [&append[..], &request(&["get", "k"])].concat();
     let replies = [&b":10000\r\n"[..], &response].concat();
-    send_all_then_read(&mut connect_unix(&server), (&both, &replies), 1_500);
+    send_all_then_read(&mut connect_unix(&server), &both, &replies, 1_500);
 }
 
 #[test]

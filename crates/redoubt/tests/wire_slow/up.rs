@@ -380,7 +380,7 @@ fn a_cluster_is_created_and_keeps_its_slots_after_a_restart() {
         }
         assert!(output_text().contains(&format!("  endpoint  127.0.0.1:{endpoint},")));
         assert_eq!(
-            Client::connect(("127.0.0.1", endpoint + 1)).call(&["dbsize"]).as_integer(),
+            Client::connect("127.0.0.1", endpoint + 1).call(&["dbsize"]).as_integer(),
             Some(3)
         );
         supervisor.signal("INT");

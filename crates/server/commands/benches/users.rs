@@ -41,8 +41,14 @@ fn main() {
         let command = node.table().resolve(request).expect("a command");
         for user in ["all", "app", "many"] {
             let client = node.connections().connect(Origin::default());
-            let credentials = (user.as_bytes(), &b""[..]);
-            assert!(node.connections().accounts().log_in(&client, credentials, (b"auth", false)));
+
+            assert!(node.connections().accounts().log_in(
+                &client,
+                user.as_bytes(),
+                b"",
+                b"auth",
+                false
+            ));
             let session = Session::new(client);
             let case = Admission { node: &node, session: &session, command, request };
             let pass = |_| {

@@ -12,7 +12,8 @@ use values::Kind;
 pub(crate) fn wait(
     cx: &mut Context<'_>,
     request: Request<'_>,
-    (kind, keys): (Kind, &[&[u8]]),
+    kind: Kind,
+    keys: &[&[u8]],
     timeout: Option<Millis>,
     at_once: TimeoutReply,
 ) {

@@ -139,7 +139,7 @@ fn a_replica_that_resumes_its_history_keeps_its_file() {
     append_only::stop(&node).expect("a flush");
     let directory = append_only::directory(node.settings(), node.persistence().disk());
     let found = load::find(&directory, None).expect("readable").expect("a file");
-    assert_eq!(found.place, Some((before.replid, end)));
+    assert_eq!(found.place.map(|place| (place.replid, place.offset)), Some((before.replid, end)));
     assert!(found.histories.iter().all(|name| *name == before.replid), "{:?}", found.histories);
 }
 
@@ -157,7 +157,7 @@ fn later_writes_belong_to_the_latest_replication_id() {
     append_only::stop(&node).expect("a flush");
     let directory = append_only::directory(node.settings(), node.persistence().disk());
     let found = load::find(&directory, None).expect("readable").expect("a file");
-    assert_eq!(found.place, Some(place));
+    assert_eq!(found.place.map(|place| (place.replid, place.offset)), Some(place));
 }
 
 #[test]

@@ -57,21 +57,23 @@ impl<'a> LockedKeys<'a> {
     /// Calls `action` with a key, and adds its changes to the effects. Returns `None` if the key is not locked.
     pub fn with_key<T>(
         &mut self,
-        key: (DbId, &[u8]),
+        db: DbId,
+        key: &[u8],
         action: impl FnOnce(&mut StoredKey<'_>) -> T,
     ) -> Option<T> {
-        self.with_located_key(key, KeyLocation::of(key.1), action)
+        self.with_located_key(db, key, KeyLocation::of(key), action)
     }
 
     /// Like [`LockedKeys::with_key`], for a key whose `location` is known.
     pub fn with_located_key<T>(
         &mut self,
-        (db, key): (DbId, &[u8]),
+        db: DbId,
+        key: &[u8],
         location: KeyLocation,
         action: impl FnOnce(&mut StoredKey<'_>) -> T,
     ) -> Option<T> {
         let (shard, transaction) = self.data.shard(location.shard())?;
-        let mut stored = StoredKey::new(self.node, shard, (db, key), location);
+        let mut stored = StoredKey::new(self.node, shard, db, key, location);
         let is_logged = self.node.role().log().has_had_consumer();
         (stored.transaction, stored.is_logged) = (Some(transaction), is_logged);
         let result = action(&mut stored);
@@ -79,7 +81,7 @@ impl<'a> LockedKeys<'a> {
             // The offset must advance even if nothing reads the log.
             let command: &[&[u8]] =
                 if is_logged { &[b"REGION", b"PATCH", key, &patch] } else { &[b"PING"] };
-            self.data.log((db, key), command, &events);
+            self.data.log(db, key, command, &events);
         }
         Some(result)
     }

@@ -311,7 +311,9 @@ impl Effects {
     pub fn fields_expired(
         &mut self,
         node: &Node,
-        (db, key, kind): (DbId, &[u8], Kind),
+        db: DbId,
+        key: &[u8],
+        kind: Kind,
         fields: &[Vec<u8>],
         emptied: bool,
     ) {
@@ -378,12 +380,7 @@ impl Effects {
     }
 
     /// Notifies subscribers, blocked clients and caching clients of `events`.
-    pub(crate) fn announce(
-        &mut self,
-        node: &Node,
-        (db, key): (DbId, &[u8]),
-        events: &[SubkeyEvent],
-    ) {
+    pub(crate) fn announce(&mut self, node: &Node, db: DbId, key: &[u8], events: &[SubkeyEvent]) {
         for SubkeyEvent { event, subkeys } in events {
             self.notify(db, key, *event);
             self.name_fields(node, subkeys.iter().map(|subkey| &**subkey));
@@ -488,8 +485,8 @@ impl Effects {
         let mark =
             if node.originates() { self.propagation.mark(&mut self.batch, db) } else { None };
         self.join(db, request);
-        if let Some(mark) = mark {
-            self.propagation.part(&mut self.batch, mark);
+        if let Some((targets, mark)) = mark {
+            self.propagation.part(&mut self.batch, targets, mark);
             self.batched = self.batch.commands();
         }
     }

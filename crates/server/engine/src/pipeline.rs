@@ -34,7 +34,7 @@ mod worker;
 
 pub use crate::node::APPLY_THREADS_MAX;
 pub use apply::ApplyResult;
-pub use batch::{PendingRequest, RequestBatch, Stop};
+pub use batch::{InputCursor, PendingRequest, RequestBatch, Stop};
 pub use deferral::UNRESERVED_REQUEST_BYTES;
 pub use internal::InternalClient;
 pub use listener_keys::ListenerKeys;

@@ -216,7 +216,7 @@ pub fn listen(
     backlog: i32,
 ) -> Result<Vec<Listener>, BindError> {
     let entries: Vec<Vec<u8>> = bind.iter().map(|entry| entry.clone().into_bytes()).collect();
-    let BindOutcome { listeners, .. } = open(&entries, (port, is_encrypted), &[])?;
+    let BindOutcome { listeners, .. } = open(&entries, port, is_encrypted, &[])?;
     listeners.iter().try_for_each(|listener| listener.listen(backlog))?;
     Ok(listeners)
 }
@@ -259,7 +259,7 @@ fn open_configured(settings: &Settings, held: &[Arc<Listener>]) -> Result<BindOu
                 let source = io::ErrorKind::AddrInUse.into();
                 return Err(BindError { address: address.to_string(), is_unix: false, source });
             }
-            let opened = open(&settings.bind.get(), (port, is_encrypted), held)?;
+            let opened = open(&settings.bind.get(), port, is_encrypted, held)?;
             all.wanted.extend(opened.wanted);
             all.listeners.extend(opened.listeners);
         }
@@ -289,7 +289,8 @@ fn open_unix(settings: &Settings) -> Result<Option<Listener>, BindError> {
 /// name succeeds if at least one of its addresses can be bound.
 fn open(
     entries: &[Vec<u8>],
-    (port, is_encrypted): (u16, bool),
+    port: u16,
+    is_encrypted: bool,
     held: &[Arc<Listener>],
 ) -> Result<BindOutcome, BindError> {
     let mut named = Vec::new();

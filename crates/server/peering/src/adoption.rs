@@ -12,12 +12,12 @@ use keyspace::{DbId, Keyspace, SHARD_COUNT};
 use values::ListRef;
 
 /// The key whose only record holds the marks of format version 3.
-const MARKS: (DbId, &[u8]) = (DbId::MARKS, b"marks");
+const MARKS_KEY: &[u8] = b"marks";
 
 /// Starts the journal. No command runs meanwhile.
 pub(crate) fn start_journal(node: &Node) {
-    let marks = with_shard(node, Keyspace::shard_of(MARKS.1), |keys| {
-        keys.with_key(MARKS, |key| key.record(&Tag::Whole.name()))?
+    let marks = with_shard(node, Keyspace::shard_of(MARKS_KEY), |keys| {
+        keys.with_key(DbId::MARKS, MARKS_KEY, |key| key.record(&Tag::Whole.name()))?
     });
     let stamp = |heard| node.journal().stamp(clock::unix_us().max(heard));
     match marks.and_then(|marks| Upgrade::new(&marks, stamp).ok()) {
@@ -42,7 +42,7 @@ fn convert(node: &Node, mut upgrade: Upgrade) {
     for index in 0..SHARD_COUNT {
         with_shard(node, index, |keys| {
             for id in list(keys.shard(index)?) {
-                keys.with_key((DbId::client(id.db), &id.key), |key| {
+                keys.with_key(DbId::client(id.db), &id.key, |key| {
                     convert_key(&mut upgrade, id.slot, key);
                 });
             }
@@ -50,8 +50,8 @@ fn convert(node: &Node, mut upgrade: Upgrade) {
         });
     }
     node.update_journal(&upgrade.finish());
-    with_shard(node, Keyspace::shard_of(MARKS.1), |keys| {
-        keys.with_key(MARKS, |key| key.set_record(&Tag::Whole.name(), None))
+    with_shard(node, Keyspace::shard_of(MARKS_KEY), |keys| {
+        keys.with_key(DbId::MARKS, MARKS_KEY, |key| key.set_record(&Tag::Whole.name(), None))
     });
     tracing::info!(
         "Converted the state of active-active replication; the regions exchange one full sync"

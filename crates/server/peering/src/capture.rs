@@ -42,7 +42,7 @@ impl CommandChanges {
 
     fn with_key(&mut self, target: Target<'_>, note: impl FnOnce(&mut KeyChanges, &StoredKey<'_>)) {
         let Target { shard, db, key: name, location } = target;
-        StoredKey::inspect(&self.node, shard, (db, name), location, |key| {
+        StoredKey::inspect(&self.node, shard, db, name, location, |key| {
             let (id, first) = self
                 .first
                 .get_or_insert_with(|| ((db, name.into()), KeyChanges::new(key, location)));
@@ -84,7 +84,7 @@ impl Recording for CommandChanges {
         let mut logged = LoggedCommands::new(&self.node, command);
         let mut record =
             |(db, name): &KeyName, changes: &mut KeyChanges, logged: &mut LoggedCommands<'_>| {
-                keys.with_located_key((*db, name), changes.location, |key| {
+                keys.with_located_key(*db, name, changes.location, |key| {
                     let writes = changes
                         .writes(key, is_dirty, |is_in_place| logged.edit_of(name, is_in_place));
                     if !writes.is_empty() {

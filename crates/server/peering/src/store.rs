@@ -47,18 +47,20 @@ impl<'n> KeyspaceStore<'n> {
         let writes = node.records_changes();
         self.worker.with_listener_keys(
             &mut self.session,
-            (&mut smallvec![index], &[]),
+            &mut smallvec![index],
+            &[],
             writes,
             |keys| {
                 keys.with_data(|data| {
                     let mut keys = LockedKeys::new(node, data);
                     let disputed = node.sweep_records(
-                        (index, keys.shard(index)?),
+                        index,
+                        keys.shard(index)?,
                         &node.journal().marks(),
                         horizon_us,
                     );
                     for (db, key, proposals) in disputed.into_iter().filter(|_| writes) {
-                        keys.with_key((db, &key), |key| key.originate(&proposals));
+                        keys.with_key(db, &key, |key| key.originate(&proposals));
                     }
                     Some(())
                 })
@@ -99,9 +101,9 @@ impl Store for KeyspaceStore<'_> {
             (is_served && is_current)
                 .then(|| action(&mut LockedStore { node, keys, conflicts: &mut self.conflicts }))
         };
-        let locks = (&mut shards, &commands[..]);
+        let writes = access == Access::Write;
         self.worker
-            .with_listener_keys(&mut self.session, locks, access == Access::Write, checked)
+            .with_listener_keys(&mut self.session, &mut shards, &commands, writes, checked)
             .ok_or(Unavailable)
     }
 
@@ -129,7 +131,7 @@ impl Locked for LockedStore<'_, '_, '_> {
         if let Some(db) = node.db_layout().client(id.db).filter(|_| location.slot.0 == id.slot) {
             self.keys.with_data(|data| {
                 LockedKeys::new(node, data)
-                    .with_located_key((db, id.key), location, |key| action(key))
+                    .with_located_key(db, id.key, location, |key| action(key))
             });
         }
     }
@@ -148,8 +150,8 @@ impl Locked for LockedStore<'_, '_, '_> {
 
     fn run(&mut self, id: KeyId<'_>, commands: &[u8]) -> bool {
         // A filter that both regions have created still gets the items that follow its header.
-        let failed = parse_commands(commands)
-            .filter(|one| !self.keys.run((DbId::client(id.db), id.key), one));
+        let failed =
+            parse_commands(commands).filter(|one| !self.keys.run(DbId::client(id.db), id.key, one));
         failed.count() == 0
     }
 

@@ -65,7 +65,8 @@ pub fn replace(
     exclusive: &Exclusive<'_>,
     primary: Option<PeerIdentity>,
     mut dataset: Dataset,
-    (replid, offset): (RunId, Offset),
+    replid: RunId,
+    offset: Offset,
 ) -> Vec<Shard> {
     let role = node.role();
     let keys = dataset.keys;

@@ -80,7 +80,7 @@ impl Identity {
             let name = path.file_name().unwrap_or_default().display().to_string();
             let damaged =
                 || io::Error::new(io::ErrorKind::InvalidData, format!("{name} is damaged"));
-            return parse((path, file), &text).ok_or_else(damaged);
+            return parse(path, file, &text).ok_or_else(damaged);
         }
         let mut identity = Identity::generate(Some((path, file)));
         let text = encode(identity.node, identity.group, identity.epoch);
@@ -133,7 +133,7 @@ fn replace(path: &Path, held: &mut File, text: &str) -> io::Result<()> {
     File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-fn parse(storage: (PathBuf, File), text: &str) -> Option<Identity> {
+fn parse(path: PathBuf, file: File, text: &str) -> Option<Identity> {
     let field = |name: &str| {
         text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ').map(str::trim))
     };
@@ -141,7 +141,7 @@ fn parse(storage: (PathBuf, File), text: &str) -> Option<Identity> {
         node: RunId::parse(field("node")?.as_bytes())?,
         group: RunId::parse(field("group")?.as_bytes())?,
         epoch: field("epoch")?.parse().ok()?,
-        storage: Some(storage),
+        storage: Some((path, file)),
     })
 }
 

@@ -281,7 +281,7 @@ impl<'n> Outbound<'n> {
                     }
                 }
                 Action::StartSnapshot { scan: cut, replicas, format, kind } => {
-                    self.cut(now, cut, &replicas, (format, kind));
+                    self.cut(now, cut, &replicas, format, kind);
                 }
                 Action::SendSnapshot { scan: cut, replicas, mark } => {
                     self.send_snapshot(now, cut, &replicas, mark);

@@ -3,7 +3,7 @@
 use crate::parallel::ApplyThreads;
 use base::Millis;
 use engine::connections::client::ClientInfo;
-use engine::pipeline::{ApplyResult, RequestBatch, Stop, Worker};
+use engine::pipeline::{ApplyResult, InputCursor, RequestBatch, Stop, Worker};
 use engine::{Node, Session};
 use keyspace::DbId;
 use persist::append_only;
@@ -144,10 +144,10 @@ impl<'n> Stream<'n> {
     fn parse(&mut self) -> Stop {
         self.window.clear();
         self.window.fill(
-            (&mut self.parser, &LIMITS),
+            &mut self.parser,
+            &LIMITS,
             &mut self.arguments,
-            &self.input,
-            &mut self.at,
+            InputCursor { bytes: &self.input, at: &mut self.at },
             self.session.as_ref().map_or(DbId::ZERO, |session| session.db),
             self.worker.node().table(),
         )

@@ -75,7 +75,7 @@ impl Packer {
             Value::String(text) => {
                 let text = text.bytes();
                 self.allowance.check(out, text.len())?;
-                head(out, text.len(), (0xa0, 32), Some(0xd9), (0xda, 0xdb));
+                head(out, text.len(), 0xa0, 32, Some(0xd9), 0xda, 0xdb);
                 out.extend_from_slice(text);
             }
             Value::Boolean(holds) => out.push(if holds { 0xc3 } else { 0xc2 }),
@@ -101,12 +101,12 @@ impl Packer {
             };
         }
         if largest.and_then(|largest| usize::try_from(largest).ok()) == Some(len) {
-            head(&mut self.out, len, (0x90, 16), None, (0xdc, 0xdd));
+            head(&mut self.out, len, 0x90, 16, None, 0xdc, 0xdd);
             for at in 1..=len {
                 self.value(table.element(at), depth)?;
             }
         } else {
-            head(&mut self.out, len, (0x80, 16), None, (0xde, 0xdf));
+            head(&mut self.out, len, 0x80, 16, None, 0xde, 0xdf);
             for [key, value] in table.pairs() {
                 self.value(key, depth)?;
                 self.value(value, depth)?;
@@ -116,12 +116,20 @@ impl Packer {
     }
 }
 
-/// Writes the header of a string, array or map. A `short` length is part of the type byte; otherwise the type byte
-/// gives the width of the length that follows.
+/// Writes the header of a string, array or map. A length below `short_limit` is part of the type byte `short`; otherwise
+/// the type byte gives the width of the length that follows.
 #[allow(clippy::cast_possible_truncation, reason = "the ranges are checked")]
-fn head(out: &mut Vec<u8>, len: usize, short: (u8, usize), one: Option<u8>, (two, four): (u8, u8)) {
+fn head(
+    out: &mut Vec<u8>,
+    len: usize,
+    short: u8,
+    short_limit: usize,
+    one: Option<u8>,
+    two: u8,
+    four: u8,
+) {
     match (len, one) {
-        (..) if len < short.1 => out.push(short.0 | len as u8),
+        (..) if len < short_limit => out.push(short | len as u8),
         (0..=0xff, Some(one)) => out.extend([one, len as u8]),
         (0..=0xffff, _) => {
             out.push(two);

@@ -239,7 +239,7 @@ impl Libraries {
             Invocation { function: &registered.callback, passing: Passing::Parameters, keys, args };
         let name = registered.function.name.escape_ascii();
         let killed = registered.dialect.killed();
-        Some(self.runtime.serve(invocation, host, (&name, killed), out))
+        Some(self.runtime.serve(invocation, host, &name, killed, out))
     }
 
     fn compile(&mut self, code: &[u8], host: &mut dyn Host) -> Result<Library, LibraryError> {

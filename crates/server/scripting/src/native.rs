@@ -39,8 +39,8 @@ type RawArgs = (u32, Value, Value, Value, MultiValue);
 
 impl Args {
     /// Collects the arguments of a native function.
-    fn take((number, first, second, third, rest): RawArgs) -> Args {
-        let mut args = SmallVec::from_iter([first, second, third]);
+    fn take(number: u32, leading: [Value; 3], rest: MultiValue) -> Args {
+        let mut args = SmallVec::from_iter(leading);
         args.truncate(number as usize);
         args.extend(rest);
         Args(args)
@@ -133,9 +133,11 @@ impl Natives {
         function: impl Fn(&Lua, Args) -> Outcome<R> + 'static,
     ) -> mlua::Result<Function> {
         let inner =
-            lua.create_function(move |lua, passed| match function(lua, Args::take(passed)) {
-                Ok(results) => results.into_lua_multi(lua),
-                Err(raise) => marked(lua, raise),
+            lua.create_function(move |lua, (number, first, second, third, rest): RawArgs| {
+                match function(lua, Args::take(number, [first, second, third], rest)) {
+                    Ok(results) => results.into_lua_multi(lua),
+                    Err(raise) => marked(lua, raise),
+                }
             })?;
         self.wrap.call(inner)
     }

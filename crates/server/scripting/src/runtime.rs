@@ -210,7 +210,8 @@ impl Runtime {
         &mut self,
         invocation: Invocation<'_>,
         host: &mut dyn Host,
-        (name, killed): (&dyn fmt::Display, &str),
+        name: &dyn fmt::Display,
+        killed: &str,
         out: &mut Writer<'_>,
     ) -> Completion {
         let start_bytes = self.used_bytes();

@@ -135,7 +135,7 @@ impl Scripts {
         let function = &self.loaded.get(sha)?.function;
         let invocation = Invocation { function, passing: Passing::Globals, keys, args };
         let killed = Dialect::Redis.killed();
-        Some(self.runtime.serve(invocation, host, (sha, killed), out))
+        Some(self.runtime.serve(invocation, host, sha, killed, out))
     }
 }
 

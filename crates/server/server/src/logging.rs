@@ -93,9 +93,9 @@ impl StartupFormat {
             return text.to_owned();
         }
         let message = Message { text: text.trim().to_owned(), fields: Vec::new() };
-        let process = (std::process::id(), self.role);
+        let pid = std::process::id();
         let now = timestamp(self.timestamp);
-        format_line(self.format, process, &now, Level::ERROR, &message).trim_end().to_owned()
+        format_line(self.format, pid, self.role, &now, Level::ERROR, &message).trim_end().to_owned()
     }
 }
 
@@ -202,7 +202,8 @@ fn timestamp(format: LogTimestampFormat) -> String {
 
 fn format_line(
     format: LogFormat,
-    (pid, role): (u32, u8),
+    pid: u32,
+    role: u8,
     timestamp: &str,
     level: Level,
     message: &Message,
@@ -236,9 +237,10 @@ fn format_line(
 }
 
 fn write_line(settings: &Settings, level: Level, message: &Message) {
-    let process = (std::process::id(), ROLE.load(Ordering::Relaxed));
+    let pid = std::process::id();
+    let role = ROLE.load(Ordering::Relaxed);
     let timestamp = timestamp(settings.log_timestamp_format.get());
-    let line = format_line(settings.log_format.get(), process, &timestamp, level, message);
+    let line = format_line(settings.log_format.get(), pid, role, &timestamp, level, message);
     let path = settings.logfile.get();
     let result = if path.is_empty() {
         io::stdout().write_all(line.as_bytes())

@@ -208,11 +208,11 @@ impl Connections {
         let needs_replicas = importing_replicas(node, migration) > 0;
         let known = self.open.remove(&peer);
         let was_cached = known.is_some();
-        let mut result = self.attempt(node, &peer, known, (migration, verb), &mut delivery);
+        let mut result = self.attempt(node, &peer, known, migration, verb, &mut delivery);
         // The target may have closed a cached connection. Retry if nothing was delivered.
         if was_cached && matches!(result, Err(Failure::Lost(_))) && delivery == Delivery::default()
         {
-            result = self.attempt(node, &peer, None, (migration, verb), &mut delivery);
+            result = self.attempt(node, &peer, None, migration, verb, &mut delivery);
         }
         // Only a successful attempt caches its connection.
         if needs_replicas && let Some(mut cached) = self.open.remove(&peer) {
@@ -238,14 +238,15 @@ impl Connections {
         node: &Node,
         peer: &Endpoint,
         cached: Option<CachedConnection>,
-        (migration, verb): (&Migration, &[u8]),
+        migration: &Migration,
+        verb: &[u8],
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
         let target = &migration.target;
         let timeout = target.timeout;
         let mut cached = match cached {
             Some(cached) => cached,
-            None => connect(node, peer, timeout)?,
+            None => connect(node, &peer.0, peer.1, timeout)?,
         };
         let link = &mut cached.link;
         link.set_timeout(timeout);
@@ -294,10 +295,11 @@ impl Connections {
 
 fn connect(
     node: &Node,
-    (host, port, _): &Endpoint,
+    host: &str,
+    port: u16,
     timeout: Millis,
 ) -> Result<CachedConnection, Failure> {
-    let to = HostPort::new(&**host, *port);
+    let to = HostPort::new(host, port);
     let options = Peer::Migrate.options(node, timeout);
     let link = BlockingLink::connect(&to, options).map_err(|error| match error {
         LinkError::Resolve(_) | LinkError::TlsConfig(_) => Failure::Final(CONNECTING.to_owned()),

@@ -290,7 +290,7 @@ pub(crate) fn start(options: Options) -> Result<Handle, StartError> {
         let signal = signal.clone();
         fence.set_sentinel_waker(Box::new(move || signal.wake()));
     }
-    let driver = Driver::new(options, config, file, (signal.clone(), requests))?;
+    let driver = Driver::new(options, config, file, signal.clone(), requests)?;
     let addresses = driver.addresses();
     let thread = thread::spawn("sentinel", OnPanic::ExitProcess, move || driver.run())?;
     Ok(Handle { thread, signal, switchover, addresses })

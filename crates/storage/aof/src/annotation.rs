@@ -36,6 +36,22 @@ pub enum Annotation {
     Other,
 }
 
+/// A position in the replication stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamPosition {
+    /// The replication ID of the stream.
+    pub replid: RunId,
+    /// The offset in that stream.
+    pub offset: Offset,
+}
+
+impl StreamPosition {
+    /// Returns the position `offset` in the stream `replid`.
+    pub fn new(replid: RunId, offset: Offset) -> StreamPosition {
+        StreamPosition { replid, offset }
+    }
+}
+
 /// A checksum annotation, which also records the durable length and the replication position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checksum {
@@ -46,13 +62,13 @@ pub struct Checksum {
     /// The durable length of the file when the annotation was written.
     pub synced: u64,
     /// The replication ID and offset of the next request.
-    pub place: (RunId, Offset),
+    pub place: StreamPosition,
 }
 
 impl Checksum {
     /// Formats the fields that follow the checksum.
     fn rest(&self) -> String {
-        let Checksum { since, synced, place: (replid, offset), .. } = self;
+        let Checksum { since, synced, place: StreamPosition { replid, offset }, .. } = self;
         format!(" {since} {synced} {replid} {offset}")
     }
 }
@@ -87,7 +103,7 @@ fn parse_known(text: &[u8]) -> Option<Annotation> {
             let since = word()?.parse().ok()?;
             let synced = word()?.parse().ok()?;
             let replid = RunId::parse(word()?.as_bytes())?;
-            let place = (replid, Offset(word()?.parse().ok()?));
+            let place = StreamPosition::new(replid, Offset(word()?.parse().ok()?));
             Some(Annotation::Checksum(Checksum { checksum, since, synced, place }))
                 .filter(|_| words.next().is_none())
         }
@@ -126,7 +142,7 @@ impl Digest {
     }
 
     /// Returns the checksum annotation for the added bytes.
-    pub(crate) fn note(&self, since: u64, synced: u64, place: (RunId, Offset)) -> Annotation {
+    pub(crate) fn note(&self, since: u64, synced: u64, place: StreamPosition) -> Annotation {
         let mut note = Checksum { checksum: 0, since, synced, place };
         note.checksum = self.with(&note);
         Annotation::Checksum(note)
@@ -146,7 +162,7 @@ mod tests {
 
     #[test]
     fn annotations_round_trip() {
-        let place = (RunId::parse(REPLID.as_bytes()).unwrap(), Offset(51_310));
+        let place = StreamPosition::new(RunId::parse(REPLID.as_bytes()).unwrap(), Offset(51_310));
         let checksum = Checksum { checksum: 0x00c0_ffee, since: 9100, synced: 8800, place };
         for (note, text) in [
             (Annotation::Time(1_795_867_315), "#TS:1795867315\r\n".to_owned()),

@@ -4,9 +4,9 @@
 //! because the kernel may have dropped the dirty pages and reports the error only once. So does a failed write after
 //! unsynced ones on a network volume, whose error may be theirs. A suspect file is never written again.
 
-use crate::annotation::{Digest, PAGE_BYTES};
+use crate::annotation::{Digest, PAGE_BYTES, StreamPosition};
 use base::disk::{Disk, DiskFile};
-use base::{Offset, RunId};
+
 use std::io;
 use std::path::Path;
 
@@ -69,7 +69,7 @@ impl Appender {
         disk: &dyn Disk,
         path: &Path,
         length: u64,
-        place: (RunId, Offset),
+        place: StreamPosition,
     ) -> io::Result<Appender> {
         let mut file = disk.append(path)?;
         file.truncate(length)?;
@@ -133,7 +133,7 @@ impl Appender {
     ///
     /// # Errors
     /// Returns [`AppendError`] if the write fails or the file is suspect.
-    pub fn seal(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
+    pub fn seal(&mut self, place: StreamPosition) -> Result<(), AppendError> {
         if self.since == self.length {
             return Ok(());
         }
@@ -144,7 +144,7 @@ impl Appender {
     ///
     /// # Errors
     /// Returns [`AppendError`] if the write fails or the file is suspect.
-    pub fn record_place(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
+    pub fn record_place(&mut self, place: StreamPosition) -> Result<(), AppendError> {
         self.write_checksum(self.since, place)
     }
 
@@ -153,12 +153,12 @@ impl Appender {
     ///
     /// # Errors
     /// Returns [`AppendError`] if the write fails or the file is suspect.
-    pub fn begin(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
+    pub fn begin(&mut self, place: StreamPosition) -> Result<(), AppendError> {
         self.digest = Digest::default();
         self.write_checksum(self.length, place)
     }
 
-    fn write_checksum(&mut self, since: u64, place: (RunId, Offset)) -> Result<(), AppendError> {
+    fn write_checksum(&mut self, since: u64, place: StreamPosition) -> Result<(), AppendError> {
         let mut line = Vec::new();
         self.digest.note(since, self.synced, place).write(&mut line);
         self.write(&line)?;
@@ -215,6 +215,7 @@ mod tests {
     use crate::survey::survey;
     use base::disk::memory::{Fault, MemoryDisk};
     use base::random::Random;
+    use base::{Offset, RunId};
 
     const PATH: &str = "/d/a";
 
@@ -234,8 +235,8 @@ mod tests {
         found
     }
 
-    fn place(offset: u64) -> (RunId, Offset) {
-        (RunId::zero(), Offset(offset))
+    fn place(offset: u64) -> StreamPosition {
+        StreamPosition::new(RunId::zero(), Offset(offset))
     }
 
     #[test]

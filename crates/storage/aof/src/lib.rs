@@ -24,7 +24,7 @@ pub mod manifest;
 pub mod records;
 pub mod survey;
 
-pub use annotation::Annotation;
+pub use annotation::{Annotation, StreamPosition};
 pub use appender::{AppendError, Appender, ConcurrentSync};
 pub use directory::{Directory, DirectoryError, StagedManifest};
 pub use manifest::{FileKind, Manifest, ManifestEntry, ManifestError};

@@ -8,8 +8,8 @@
 //! See [`crate::annotation`] for the annotations. Transactions are atomic, so the valid prefix never ends between MULTI and
 //! EXEC. A checksum mismatch invalidates everything since the previous checksum.
 
+use crate::StreamPosition;
 use crate::annotation::{self, Annotation, Digest, PAGE_BYTES};
-use base::{Offset, RunId};
 use std::io::{self, BufRead, Read};
 
 /// The maximum number of arguments in a request.
@@ -121,7 +121,7 @@ pub struct Records<R> {
     /// Whether the file contains checksums, which means that Redoubt wrote it.
     has_checksums: bool,
     /// The replication position recorded by the last checksum.
-    place: Option<(RunId, Offset)>,
+    place: Option<StreamPosition>,
     /// The number of request bytes since the last checksum.
     request_bytes: u64,
 }
@@ -158,9 +158,9 @@ impl<R: BufRead> Records<R> {
 
     /// Returns the replication ID and offset after the last request. `before` is the position at the start of the file;
     /// a position recorded by a checksum takes precedence.
-    pub fn place(&self, before: Option<(RunId, Offset)>) -> Option<(RunId, Offset)> {
-        let (replid, offset) = self.place.or(before)?;
-        Some((replid, offset + self.request_bytes))
+    pub fn place(&self, before: Option<StreamPosition>) -> Option<StreamPosition> {
+        let StreamPosition { replid, offset } = self.place.or(before)?;
+        Some(StreamPosition::new(replid, offset + self.request_bytes))
     }
 
     /// Returns the unread input.

@@ -1,5 +1,6 @@
 //! Scans a file before any of it is applied, to find its valid prefix and the error that ends the prefix.
 
+use crate::StreamPosition;
 use crate::annotation::{self, Annotation};
 use crate::records::{Corruption, Reason, Record, Records};
 use base::{Offset, RunId};
@@ -22,7 +23,7 @@ pub struct ScanResult {
     /// The first timestamp in the file, in Unix seconds, even if it is after the requested time.
     pub first_s: Option<u64>,
     /// The replication ID and offset after the last request, if the file is valid and they are known.
-    pub place: Option<(RunId, Offset)>,
+    pub place: Option<StreamPosition>,
     /// The line at which the scan stopped, starting at 1. As in Redis, annotations are not counted.
     pub line: u64,
     /// The replication IDs of the requests, oldest first.
@@ -39,7 +40,7 @@ pub fn survey(
     input: impl BufRead,
     from: u64,
     until: Option<u64>,
-    before: Option<(RunId, Offset)>,
+    before: Option<StreamPosition>,
 ) -> ScanResult {
     let mut records = Records::new(input, from);
     let mut requests = 0;
@@ -47,7 +48,7 @@ pub fn survey(
     let mut histories = Vec::new();
     let mut first_s = None;
     let mut follows_gap = false;
-    let start = before.unwrap_or((RunId::zero(), Offset(0)));
+    let start = before.unwrap_or(StreamPosition::new(RunId::zero(), Offset(0)));
     let damage = loop {
         let before = records.valid_until();
         let counted = records.place(Some(start));
@@ -64,11 +65,11 @@ pub fn survey(
             Ok(Some(Record::Annotation(Annotation::Checksum(checksum)))) => {
                 if histories.is_empty() && requests == 0 {
                     // A leading SELECT may or may not be a part of the stream.
-                    let at = checksum.place.1;
-                    follows_gap = at > start.1 && counted.is_some_and(|(_, end)| end != at);
+                    let at = checksum.place.offset;
+                    follows_gap = at > start.offset && counted.is_some_and(|end| end.offset != at);
                 }
-                if histories.last() != Some(&checksum.place.0) {
-                    histories.push(checksum.place.0);
+                if histories.last() != Some(&checksum.place.replid) {
+                    histories.push(checksum.place.replid);
                 }
             }
             Ok(Some(Record::Annotation(_))) => {}
@@ -96,7 +97,7 @@ pub fn survey(
 }
 
 /// Returns the replication position that `input` records before its first write, if it does.
-pub fn first_place(input: impl BufRead) -> Option<(RunId, Offset)> {
+pub fn first_place(input: impl BufRead) -> Option<StreamPosition> {
     let mut records = Records::new(input, 0);
     loop {
         match records.next_record().ok()?? {
@@ -113,18 +114,18 @@ fn is_select(arguments: &[Vec<u8>]) -> bool {
 
 /// Returns the length of the prefix of `input` that ends at the replication offset `end`, if there is one. `before` is the
 /// replication position at its start. O(bytes).
-pub fn length_at(input: impl BufRead, before: Option<(RunId, Offset)>, end: Offset) -> Option<u64> {
+pub fn length_at(input: impl BufRead, before: Option<StreamPosition>, end: Offset) -> Option<u64> {
     let mut records = Records::new(input, 0);
     let mut found = None;
     loop {
-        let is_at_end = records.place(before).is_some_and(|(_, offset)| offset == end);
+        let is_at_end = records.place(before).is_some_and(|place| place.offset == end);
         if is_at_end && records.valid_until() == records.offset() {
             found = found.or(Some(records.offset()));
         }
         match records.next_record() {
             // A SELECT that is not a part of the stream counts until the next checksum corrects the position.
             Ok(Some(Record::Annotation(Annotation::Checksum(checksum)))) => {
-                match checksum.place.1.cmp(&end) {
+                match checksum.place.offset.cmp(&end) {
                     Ordering::Less => found = None,
                     Ordering::Equal => return Some(records.offset()),
                     Ordering::Greater => return found,
@@ -215,7 +216,7 @@ mod tests {
         let disk = MemoryDisk::default();
         let path = Path::new("/d/a");
         let redis = REQUEST.repeat(count);
-        let place = |bytes: usize| (RunId::zero(), Offset(bytes as u64));
+        let place = |bytes: usize| StreamPosition::new(RunId::zero(), Offset(bytes as u64));
         disk.put(path, &redis);
         let mut appender =
             Appender::reopen(&disk as &dyn Disk, path, redis.len() as u64, place(0)).unwrap();

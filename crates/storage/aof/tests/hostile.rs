@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a setup failure should fail the test")]
 
+use aof::StreamPosition;
 use aof::{Appender, Manifest, survey};
 use base::disk::memory::MemoryDisk;
 use base::random::Random;
@@ -59,7 +60,7 @@ fn sample() -> Vec<u8> {
         );
         appender.write(piece.as_bytes()).unwrap();
         if number % 2 == 0 {
-            appender.seal((RunId::zero(), Offset(number))).unwrap();
+            appender.seal(StreamPosition::new(RunId::zero(), Offset(number))).unwrap();
             appender.sync().unwrap();
         }
     }

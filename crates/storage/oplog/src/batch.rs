@@ -148,7 +148,8 @@ impl Batch {
     pub fn propagate_only_to(
         &mut self,
         mark: Mark,
-        (file, replicas): (bool, bool),
+        file: bool,
+        replicas: bool,
         overrides: &mut AofOverrides,
     ) {
         if file && replicas {

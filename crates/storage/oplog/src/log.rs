@@ -146,12 +146,12 @@ impl Log {
         if batch.is_empty() {
             return self.end();
         }
-        self.append_bytes(batch.bytes(), (batch.first_db(), batch.last_db()), note)
+        self.append_bytes(batch.bytes(), batch.first_db(), batch.last_db(), note)
     }
 
     /// Like [`Log::append`], for a single command on database `db` that is encoded by [`resp::command_into`].
     pub fn append_command(&self, db: u32, command: &[u8]) -> Offset {
-        self.append_bytes(command, (Some(db), Some(db)), |_, _| {})
+        self.append_bytes(command, Some(db), Some(db), |_, _| {})
     }
 
     /// Appends encoded commands. `first_db` and `last_db` are the first and last database that they act on.
@@ -159,7 +159,8 @@ impl Log {
     fn append_bytes(
         &self,
         bytes: &[u8],
-        (first_db, last_db): (Option<u32>, Option<u32>),
+        first_db: Option<u32>,
+        last_db: Option<u32>,
         note: impl FnOnce(&mut State, u64),
     ) -> Offset {
         let mut state = self.state.lock();

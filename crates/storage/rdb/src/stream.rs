@@ -6,8 +6,14 @@ use crate::format::{Dialect, value_type};
 use base::Millis;
 use values::stream::Window;
 
-/// The id of an entry: milliseconds and sequence number.
-pub type StreamId = (u64, u64);
+/// The id of an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct StreamId {
+    /// The Unix time in milliseconds.
+    pub ms: u64,
+    /// The sequence number.
+    pub seq: u64,
+}
 
 /// A stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

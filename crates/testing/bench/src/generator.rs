@@ -116,12 +116,13 @@ impl Generator {
         tls: Option<&Connector>,
         login: Option<&str>,
     ) -> Outcome {
-        let mut setup = (Vec::new(), u64::from(login.is_some()));
+        let mut setup = Vec::new();
+        let setup_replies = u64::from(login.is_some());
         if let Some(login) = login {
-            Template::new(login).append(&mut setup.0, || 0);
+            Template::new(login).append(&mut setup, || 0);
         }
         for at in 0..count {
-            self.connections.open(at, connect(port, tls)?, setup.clone(), false)?;
+            self.connections.open(at, connect(port, tls)?, setup.clone(), setup_replies, false)?;
         }
         Ok(())
     }
@@ -341,7 +342,7 @@ pub fn fill(port: u16, data: Data, keys: u64) -> Outcome {
 /// Returns an error if the server rejects a request.
 pub fn fill_with(port: u16, template: &Template, count: u64) -> Outcome {
     let mut connections = Connections::new()?;
-    connections.open(0, connect(port, None)?, (Vec::new(), 0), false)?;
+    connections.open(0, connect(port, None)?, Vec::new(), 0, false)?;
     let mut batch = Vec::new();
     let mut next = 0;
     while next < count {

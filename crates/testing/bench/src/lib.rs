@@ -118,7 +118,9 @@ type Measure = fn(&BenchContext<'_>, &mut Verdicts) -> Outcome<String>;
 const fn row(
     name: &'static str,
     peers: &'static [Peer],
-    (rounds, window_ms, keys): (usize, u64, u64),
+    rounds: usize,
+    window_ms: u64,
+    keys: u64,
     run: Measure,
     help: &'static str,
 ) -> Benchmark {
@@ -133,21 +135,21 @@ const REDIS_AND_VALKEY: &[Peer] = &[Peer::Redis8, Peer::Valkey9];
 /// All benchmarks, with their peers, rounds, milliseconds per measurement and keys. The first is the default.
 #[rustfmt::skip]
 const BENCHMARKS: [Benchmark; 15] = [
-    row("production", REDIS_AND_VALKEY, (5, 1000, 100_000), production::measure, "A primary and two replicas with an AOF (the default); without --only, also --events"),
-    row("events", REDIS_AND_VALKEY, (3, 3000, 2_000_000), production::pauses::measure, "Latency during snapshots, AOF rewrites, full syncs, expiry, eviction and KEYS, with --keys and 10 times as many"),
-    row("memory", REDIS_AND_VALKEY, (1, 1000, 500_000), memory::measure, "Bytes per key for the data of applications and for each type, after a load and after an hour's worth of changes"),
-    row("syncing", REDIS_AND_VALKEY, (3, 1500, 2_000_000), syncing::measure, "Full sync time and replication lag"),
-    row("failovers", REDIS_AND_VALKEY, (5, 1000, 0), failovers::measure, "Write downtime of a cluster shard after its primary is killed or its host is lost"),
-    row("lossless", &[Peer::Redis8], (5, 1000, 100_000), lossless::measure, "Lossless mode, compared with appendfsync always, WAITAOF and etcd"),
-    row("broad", REDIS_AND_VALKEY, (3, 200, 100_000), broad::measure, "CPU time of every command group, scripts and BullMQ"),
-    row("types", &[Peer::Redis8], (3, 1000, 200_000), types::measure, "JSON, time series, filters and vector sets (--only json|ts|bf|vadd), compared with REDIS8_MODULES"),
-    row("search", &[], (3, 2000, 1_000_000), search::measure, "Search in --keys documents and 10% as many vectors, compared with tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
-    row("eviction", REDIS_AND_VALKEY, (1, 1000, 0), eviction::measure, "Hit rates of the eviction policies"),
-    row("at-rest", &[], (9, 1000, 1_000_000), at_rest::measure, "SET and SAVE with encryption at rest"),
-    row("endpoint", &[Peer::Redis8], (3, 1000, 100_000), endpoint::measure, "Pipelines through the endpoint of three shards, compared with twemproxy"),
-    row("large-cluster", &[Peer::Valkey9], (1, 30_000, 100_000), large_cluster::measure, "A cluster of --shards shards: formation, idle cost, tools and many failovers at once"),
-    row("tier", &[], (1, 5000, 2_000_000), tier::measure, "A dataset of 5 times maxmemory in tiered storage, compared with Kvrocks (--only reads|overwrites|recovery)"),
-    row("growth", &[], (3, 1000, 5_000), growth::measure, "Check that no command takes quadratic time, and that an idle server uses little CPU time"),
+    row("production", REDIS_AND_VALKEY, 5, 1000, 100_000, production::measure, "A primary and two replicas with an AOF (the default); without --only, also --events"),
+    row("events", REDIS_AND_VALKEY, 3, 3000, 2_000_000, production::pauses::measure, "Latency during snapshots, AOF rewrites, full syncs, expiry, eviction and KEYS, with --keys and 10 times as many"),
+    row("memory", REDIS_AND_VALKEY, 1, 1000, 500_000, memory::measure, "Bytes per key for the data of applications and for each type, after a load and after an hour's worth of changes"),
+    row("syncing", REDIS_AND_VALKEY, 3, 1500, 2_000_000, syncing::measure, "Full sync time and replication lag"),
+    row("failovers", REDIS_AND_VALKEY, 5, 1000, 0, failovers::measure, "Write downtime of a cluster shard after its primary is killed or its host is lost"),
+    row("lossless", &[Peer::Redis8], 5, 1000, 100_000, lossless::measure, "Lossless mode, compared with appendfsync always, WAITAOF and etcd"),
+    row("broad", REDIS_AND_VALKEY, 3, 200, 100_000, broad::measure, "CPU time of every command group, scripts and BullMQ"),
+    row("types", &[Peer::Redis8], 3, 1000, 200_000, types::measure, "JSON, time series, filters and vector sets (--only json|ts|bf|vadd), compared with REDIS8_MODULES"),
+    row("search", &[], 3, 2000, 1_000_000, search::measure, "Search in --keys documents and 10% as many vectors, compared with tantivy and usearch (--only text,text-rewrites,knn,vector-rewrites,restart,latency)"),
+    row("eviction", REDIS_AND_VALKEY, 1, 1000, 0, eviction::measure, "Hit rates of the eviction policies"),
+    row("at-rest", &[], 9, 1000, 1_000_000, at_rest::measure, "SET and SAVE with encryption at rest"),
+    row("endpoint", &[Peer::Redis8], 3, 1000, 100_000, endpoint::measure, "Pipelines through the endpoint of three shards, compared with twemproxy"),
+    row("large-cluster", &[Peer::Valkey9], 1, 30_000, 100_000, large_cluster::measure, "A cluster of --shards shards: formation, idle cost, tools and many failovers at once"),
+    row("tier", &[], 1, 5000, 2_000_000, tier::measure, "A dataset of 5 times maxmemory in tiered storage, compared with Kvrocks (--only reads|overwrites|recovery)"),
+    row("growth", &[], 3, 1000, 5_000, growth::measure, "Check that no command takes quadratic time, and that an idle server uses little CPU time"),
 ];
 
 impl Benchmark {

@@ -161,7 +161,7 @@ impl Run<'_> {
     }
 
     /// Records a rate, which should reach `share` of the `baseline` rate.
-    fn relative(&mut self, name: &str, rate: f64, (label, baseline): (&str, f64), share: f64) {
+    fn relative(&mut self, name: &str, rate: f64, label: &str, baseline: f64, share: f64) {
         let ratio = rate / baseline;
         self.row(name, &format!("{rate:.0} GET/s, {ratio:.2} times {label}"));
         let verdict = ensure(ratio >= share, || format!("measured {ratio:.2}"));
@@ -173,7 +173,8 @@ impl Run<'_> {
         port: u16,
         workload: Workload,
         keys: u64,
-        (connections, pipeline): (usize, usize),
+        connections: usize,
+        pipeline: usize,
     ) -> Outcome<Generator> {
         // Each load requests other keys than the previous ones, whose values may still be in memory.
         let seed = self.with.plan.seed + self.table.len() as u64;
@@ -192,16 +193,11 @@ impl Run<'_> {
         let plain = self.start(&self.with.programs[0].1, "plain", &[])?;
         let hot = self.keys / HOT_SHARE;
         data::write(plain.port, hot, 0)?;
-        let baseline = self.sample(self.generator(plain.port, UNIFORM, hot, (50, 1))?, 1)?.rate();
-        let rate = self.sample(self.generator(node.port, UNIFORM, hot, (50, 1))?, 1)?.rate();
-        self.relative(
-            "Hot keys, 50 connections",
-            rate,
-            ("the rate without tiering", baseline),
-            0.9,
-        );
-        let mut cold = self.generator(node.port, UNIFORM, self.keys, (50, 1))?;
-        let hot = self.generator(node.port, UNIFORM, hot, (1, 1))?;
+        let baseline = self.sample(self.generator(plain.port, UNIFORM, hot, 50, 1)?, 1)?.rate();
+        let rate = self.sample(self.generator(node.port, UNIFORM, hot, 50, 1)?, 1)?.rate();
+        self.relative("Hot keys, 50 connections", rate, "the rate without tiering", baseline, 0.9);
+        let mut cold = self.generator(node.port, UNIFORM, self.keys, 50, 1)?;
+        let hot = self.generator(node.port, UNIFORM, hot, 1, 1)?;
         let sample = cold.run_during(COLD_RATE, true, || self.sample(hot, 0))?;
         self.target(
             "Hot keys alongside 5,000 cold reads/s, p99",
@@ -218,21 +214,22 @@ impl Run<'_> {
             "The disk, direct reads of 4 KB",
             &format!("{:.0} reads/s, {:.0} µs", disk.reads_per_s, disk.latency_us),
         );
-        let rate = self.sample(self.generator(node.port, UNIFORM, self.keys, (50, 1))?, 1)?.rate();
+        let rate = self.sample(self.generator(node.port, UNIFORM, self.keys, 50, 1)?, 1)?.rate();
         self.relative(
             "Random keys, 50 connections",
             rate,
-            ("the disk's rate", disk.reads_per_s),
+            "the disk's rate",
+            disk.reads_per_s,
             0.6,
         );
-        let single = self.sample(self.generator(node.port, UNIFORM, self.keys, (1, 1))?, 0)?;
+        let single = self.sample(self.generator(node.port, UNIFORM, self.keys, 1, 1)?, 0)?;
         self.target(
             "Random keys, 1 connection, median",
             float(single.p50_us),
             " µs",
             disk.latency_us.round() + 150.0,
         );
-        let rate = self.sample(self.generator(node.port, SKEWED, self.keys, (50, 16))?, 6)?.rate();
+        let rate = self.sample(self.generator(node.port, SKEWED, self.keys, 50, 16)?, 6)?.rate();
         let name = "90% of reads to 10% of the keys, pipeline 16";
         match self.kvrocks_rate() {
             Ok(baseline) => {
@@ -272,7 +269,7 @@ impl Run<'_> {
         wire.ok(&["COMPACT"])?;
         let is_idle = || (wire.info("rocksdb", "is_compacting").ok()? != "yes").then_some(());
         wait::until("Kvrocks to compact its files", LIMIT_MS, is_idle)?;
-        let rate = self.sample(self.generator(port, SKEWED, self.keys, (50, 16))?, 2)?.rate();
+        let rate = self.sample(self.generator(port, SKEWED, self.keys, 50, 16)?, 2)?.rate();
         let cached_mb = kilobytes("/proc/meminfo", "Cached:")? >> 10;
         self.row("Page cache while Kvrocks runs", &format!("{cached_mb} MB"));
         drop(process);
@@ -301,7 +298,7 @@ impl Run<'_> {
     fn restart(&mut self, node: &mut Node, version: u64) -> Outcome {
         let before = digest(node)?;
         let mut wire = connect(node.port)?;
-        let seconds = data::under_writes(node.port, (self.keys, version), || {
+        let seconds = data::under_writes(node.port, self.keys, version, || {
             timed(|| {
                 wire.ok(&["BGSAVE"])?;
                 self.await_info(node, "rdb_bgsave_in_progress", "0")
@@ -322,7 +319,7 @@ impl Run<'_> {
     /// Adds a replica and makes it the primary, while a client writes new values.
     fn failover(&mut self, node: &mut Node, version: u64) -> Outcome {
         let mut replica = self.start_tiered("replica")?;
-        let seconds = data::under_writes(node.port, (self.keys, version), || {
+        let seconds = data::under_writes(node.port, self.keys, version, || {
             let seconds = timed(|| {
                 replica.query(&["REPLICAOF", "127.0.0.1", &node.port.to_string()])?;
                 self.await_info(&replica, "master_link_status", "up")
@@ -341,7 +338,7 @@ impl Run<'_> {
     /// Replaces the dataset of `node`, whose memory is full, by a full sync from `primary`.
     fn resync(&mut self, node: &Node, primary: &Node, version: u64) -> Outcome {
         node.query(&["SET", "diverged", "yes"])?;
-        let seconds = data::under_writes(primary.port, (self.keys, version), || {
+        let seconds = data::under_writes(primary.port, self.keys, version, || {
             timed(|| {
                 node.query(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
                 self.await_info(node, "master_link_status", "up")

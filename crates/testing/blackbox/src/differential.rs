@@ -106,7 +106,7 @@ pub fn task(arguments: Arguments) -> Outcome {
     let peer = if replicated { Peer::Redis7 } else { Peer::Redis8 };
     let context = CaseContext::new(&redoubt, peer, workspace::scratch("differential")?);
     if endpoint {
-        return endpoint::compare(&context, (commands, 10), seed);
+        return endpoint::compare(&context, commands, 10, seed);
     }
     let plan = Plan { commands, seed, types: &types, has_background_work: background };
     if replicated {
@@ -136,7 +136,7 @@ pub fn short_replicated(context: &CaseContext) -> Outcome {
 /// # Errors
 /// Returns an error that describes the difference.
 pub fn short_endpoint(context: &CaseContext) -> Outcome {
-    endpoint::compare(context, (SHORT_REPLICATED, 2), 8)
+    endpoint::compare(context, SHORT_REPLICATED, 2, 8)
 }
 
 fn chosen(types: &str) -> Outcome<Vec<&'static str>> {

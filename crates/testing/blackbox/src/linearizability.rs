@@ -85,7 +85,7 @@ fn rounds_of(context: &CaseContext, rounds: u64, seed: u64) -> Outcome {
             .map(|client| {
                 let node = &node;
                 let barrier = &barrier;
-                scope.spawn(move || execute(node, barrier, (rounds, seed, client)))
+                scope.spawn(move || execute(node, barrier, rounds, seed, client))
             })
             .collect();
         clients.into_iter().map(|client| client.join().unwrap_or_else(|_| broken())).collect()
@@ -117,7 +117,9 @@ fn at(round: u64) -> usize {
 fn execute(
     node: &Node,
     barrier: &Barrier,
-    (rounds, seed, client): (u64, u64, usize),
+    rounds: u64,
+    seed: u64,
+    client: usize,
 ) -> Outcome<Vec<Vec<Call>>> {
     let opened = node.wire();
     let mut random = Random::from_seed(seed.wrapping_mul(31) + client as u64);

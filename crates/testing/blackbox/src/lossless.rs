@@ -102,10 +102,10 @@ pub fn task(arguments: Arguments) -> Outcome {
         let directory = workspace::scratch(&format!("histories-{layout}"))?;
         println!("{layout}: {faults} faults, seed {seed}, logs in {}", directory.display());
         let tally =
-            record((&program, older.as_ref()), layout, &directory, (faults, seed), &mut verdicts)?;
+            record(&program, older.as_ref(), layout, &directory, faults, seed, &mut verdicts)?;
         judge(&checker, layout, &directory, &tally, &mut verdicts)?;
     } else if restarts > 0 {
-        restarts::run(&program, layout, (restarts, megabytes), &mut verdicts)?;
+        restarts::run(&program, layout, restarts, megabytes, &mut verdicts)?;
     } else {
         downtime::measure(&program, layout, kills, &mut verdicts)?;
     }
@@ -115,10 +115,12 @@ pub fn task(arguments: Arguments) -> Outcome {
 /// Injects faults while the clients write their histories to `directory`. The histories are complete even if the
 /// servers fail to recover, so that they can still be checked.
 fn record(
-    (program, older): (&Program, Option<&Program>),
+    program: &Program,
+    older: Option<&Program>,
     layout: Layout,
     directory: &Path,
-    (faults, seed): (usize, u64),
+    faults: usize,
+    seed: u64,
     verdicts: &mut Verdicts,
 ) -> Outcome<Tally> {
     let firewall = Firewall::new()?;

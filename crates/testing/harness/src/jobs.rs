@@ -124,18 +124,22 @@ fn is_progress(line: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn check(name: &str, script: &str, expected: (u64, u64, u64)) {
+    fn check(name: &str, script: &str, passed: u64, failed: u64, skipped: u64) {
         let mut verdicts = Verdicts::default();
         Job::new(&format!("self-test {name}"), "sh", &["-c", script]).run().record(&mut verdicts);
-        let Counts { passed, failed, skipped } = verdicts.counts();
-        assert_eq!((passed, failed, skipped), expected, "{script}");
+        let counts = verdicts.counts();
+        assert_eq!(
+            (counts.passed, counts.failed, counts.skipped),
+            (passed, failed, skipped),
+            "{script}"
+        );
     }
 
     #[test]
     fn a_job_without_counts_is_one_test() {
-        check("passes", "true", (1, 0, 0));
-        check("fails", "exit 1", (0, 1, 0));
-        check("skips", "echo no network; exit 77", (0, 0, 1));
+        check("passes", "true", 1, 0, 0);
+        check("fails", "exit 1", 0, 1, 0);
+        check("skips", "echo no network; exit 77", 0, 0, 1);
     }
 
     #[test]
@@ -149,16 +153,12 @@ mod tests {
 
     #[test]
     fn a_job_that_counts_its_tests_contributes_the_counts() {
-        check("counts", "echo '3 passed, 0 failed, 2 skipped'", (3, 0, 2));
-        check("counts failures", "echo '3 passed, 2 failed, 0 skipped'; exit 1", (3, 2, 0));
+        check("counts", "echo '3 passed, 0 failed, 2 skipped'", 3, 0, 2);
+        check("counts failures", "echo '3 passed, 2 failed, 0 skipped'; exit 1", 3, 2, 0);
     }
 
     #[test]
     fn a_job_that_dies_after_passing_tests_fails() {
-        check(
-            "dies",
-            "echo 'test result: ok. 8 passed; 0 failed; 0 ignored'; kill -9 $$",
-            (8, 1, 0),
-        );
+        check("dies", "echo 'test result: ok. 8 passed; 0 failed; 0 ignored'; kill -9 $$", 8, 1, 0);
     }
 }

@@ -110,7 +110,7 @@ impl Connections {
     }
 
     /// Makes the non-blocking `socket` connection `at`, which is an existing index or the next one. `setup` holds
-    /// commands that precede the first batch, and their number. With `follows_slots`, redirections are no errors.
+    /// commands that precede the first batch, and `setup_replies` is their number. With `follows_slots`, redirections are no errors.
     ///
     /// # Errors
     /// Returns an error if the socket cannot be polled.
@@ -118,15 +118,16 @@ impl Connections {
         &mut self,
         at: usize,
         socket: Socket,
-        setup: (Vec<u8>, u64),
+        setup: Vec<u8>,
+        setup_replies: u64,
         follows_slots: bool,
     ) -> io::Result<()> {
         epoll::add(&self.epoll, &socket, EventData::new_u64(at as u64), EventFlags::IN)?;
         let connection = Connection {
             socket,
-            pending: setup.0,
+            pending: setup,
             sent: 0,
-            setup_replies: setup.1,
+            setup_replies,
             awaited: 0,
             began_us: 0,
             scanner: Scanner::new(follows_slots),

@@ -118,7 +118,7 @@ fn run_idle(out: &mut dyn Write, options: &Options, servers: &Servers) -> Result
     writeln!(out, "Creating {} {text}", options.clients).map_err(|error| error.to_string())?;
     let request = batch::Request::Resp(vec![b"PING".to_vec()]);
     let batch = Batch::new(&request, 1, false);
-    let plan = plan(options, servers, batch, (0, 1), SEED_NONE);
+    let plan = plan(options, servers, batch, 0, 1, SEED_NONE);
     load::idle(&plan).map_err(|error| error.to_string())
 }
 
@@ -126,13 +126,13 @@ fn plan<'a>(
     options: &Options,
     servers: &'a Servers,
     batch: Batch,
-    thread: (usize, usize),
+    number: usize,
+    threads: usize,
     seed: u64,
 ) -> Plan<'a> {
-    let (number, threads) = thread;
     Plan {
         servers,
-        thread,
+        thread: (number, threads),
         batch,
         pipeline: options.pipeline as u64,
         clients: options.clients / threads + usize::from(number < options.clients % threads),
@@ -155,7 +155,7 @@ fn run_one(
     let plans: Vec<Plan<'_>> = (0..threads)
         .map(|at| {
             let seed = seed.wrapping_add(at as u64);
-            plan(options, servers, batch.clone(), (at, threads), seed)
+            plan(options, servers, batch.clone(), at, threads, seed)
         })
         .collect();
     let mut progress = Progress::new(&test.title, !options.csv);

@@ -154,7 +154,8 @@ impl<'a> Load<'a> {
     fn open(&mut self, at: usize) -> io::Result<()> {
         let target = self.plan.target(at);
         let follows_slots = self.plan.servers.cluster.is_some() && self.batch.has_tags();
-        self.connections.open(at, target.connect()?, target.setup.clone(), follows_slots)
+        let (setup, replies) = &target.setup;
+        self.connections.open(at, target.connect()?, setup.clone(), *replies, follows_slots)
     }
 
     fn run(mut self) -> Result<Histogram, LoadError> {

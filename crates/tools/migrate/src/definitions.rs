@@ -39,7 +39,13 @@ const KINDS: [(Kind, &str, &str); 5] = [
 ];
 
 type Request = Vec<String>;
-type Id = (Kind, String);
+
+/// Identifies a definition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Id {
+    kind: Kind,
+    name: String,
+}
 /// The commands that create each definition.
 pub(crate) type Definitions = BTreeMap<Id, Vec<Request>>;
 /// The digest of each definition, by its [`label`].
@@ -49,13 +55,13 @@ fn request(arguments: &[&str]) -> Request {
     arguments.iter().map(|&argument| argument.to_owned()).collect()
 }
 
-fn label((kind, name): &Id) -> String {
+fn label(Id { kind, name }: &Id) -> String {
     format!("{} {name}", KINDS[*kind as usize].1)
 }
 
 fn parse_label(label: &str) -> Option<Id> {
     let (kind, name) = label.split_once(' ')?;
-    Some((KINDS.iter().find(|(_, known, _)| *known == kind)?.0, name.to_owned()))
+    Some(Id { kind: KINDS.iter().find(|(_, known, _)| *known == kind)?.0, name: name.to_owned() })
 }
 
 fn digest(requests: &[Request]) -> String {
@@ -71,7 +77,7 @@ pub(crate) fn digests(definitions: &Definitions) -> Baseline {
 /// Returns the names of `definitions`, by the plural of their kind.
 pub(crate) fn names(definitions: &Definitions) -> BTreeMap<String, Vec<String>> {
     let mut names = BTreeMap::<_, Vec<_>>::new();
-    for (kind, name) in definitions.keys() {
+    for Id { kind, name } in definitions.keys() {
         names.entry(KINDS[*kind as usize].2.to_owned()).or_default().push(name.clone());
     }
     names
@@ -101,7 +107,7 @@ fn read_primary(node: &mut Connection) -> Result<Definitions> {
     for library in libraries.as_array().unwrap_or_default() {
         let field = |name| entry(library, name).map(text).unwrap_or_default();
         let load = request(&["FUNCTION", "LOAD", "REPLACE", &field("library_code")]);
-        definitions.insert((Kind::Library, field("library_name")), vec![load]);
+        definitions.insert(Id { kind: Kind::Library, name: field("library_name") }, vec![load]);
     }
     Ok(definitions)
 }
@@ -159,16 +165,16 @@ pub(crate) fn copy(
     let is_unchanged = |id: &Id| baseline.get(&label(id)) == current.get(&label(id));
     let mut findings = unreadable(origin.first())?;
     if destination.side == Side::Source {
-        wanted.retain(|id, _| id.0 >= Kind::Library || !is_unchanged(id));
+        wanted.retain(|id, _| id.kind >= Kind::Library || !is_unchanged(id));
     } else {
         findings.extend(settings::findings(origin.first(), destination.first())?);
     }
     let mut own_users = users::read_all(destination)?;
-    if destination.side == Side::Target || wanted.keys().any(|(kind, _)| *kind == Kind::User) {
+    if destination.side == Side::Target || wanted.keys().any(|id| id.kind == Kind::User) {
         findings.extend(users::protect(&mut wanted, &own_users, origin, destination, state)?);
     }
     let is_retained =
-        |(kind, name): &Id| *kind == Kind::User && state.retained_users.contains(name);
+        |Id { kind, name }: &Id| *kind == Kind::User && state.retained_users.contains(name);
     deleted.retain(|id| !is_retained(id));
     own_users.retain(|id, _| is_retained(id));
     let mut replicas = destination.replicas()?;
@@ -178,7 +184,8 @@ pub(crate) fn copy(
         let mut present =
             if position < primaries { read_primary(node)? } else { read_configuration(node)? };
         if position == 0 {
-            let changed = wanted.iter().filter(|(id, _)| id.0 == Kind::Index && !is_unchanged(id));
+            let changed =
+                wanted.iter().filter(|(id, _)| id.kind == Kind::Index && !is_unchanged(id));
             for (id, requests) in changed {
                 if let Some(existing) = present.get_mut(id) {
                     indexes::extend(node, existing, requests)?;
@@ -196,10 +203,10 @@ pub(crate) fn copy(
         let mut changes: Vec<_> =
             missing.map(|(id, requests)| (id.clone(), requests.concat())).collect();
         changes.extend(differences(&wanted, &present, &deleted, &is_unchanged));
-        changes.retain(|(id, _)| has_kind(id.0));
+        changes.retain(|(id, _)| has_kind(id.kind));
         findings.extend(apply(node, &changes, &mut failures)?);
     }
-    if wanted.keys().any(|(kind, _)| *kind < Kind::Library) {
+    if wanted.keys().any(|id| id.kind < Kind::Library) {
         findings.extend(replicas.unreachable.iter().map(|address| Event::Warning {
             message: format!(
                 "replica {address} is unreachable, and has not received the users and settings"
@@ -226,7 +233,7 @@ fn differences(
 ) -> Vec<(Id, Request)> {
     let mut changes = Vec::new();
     for (id, requests) in wanted.iter().filter(|(id, requests)| present.get(id) != Some(requests)) {
-        if id.0 == Kind::Index && present.contains_key(id) {
+        if id.kind == Kind::Index && present.contains_key(id) {
             // Products describe equal indexes differently, and rebuilding one takes long.
             if is_unchanged(id) {
                 continue;
@@ -241,7 +248,7 @@ fn differences(
     changes
 }
 
-fn deletion((kind, name): &Id) -> Option<Request> {
+fn deletion(Id { kind, name }: &Id) -> Option<Request> {
     Some(match kind {
         Kind::Setting => return None,
         Kind::Role => request(&["ACL", "DELROLE", name]),
@@ -263,7 +270,7 @@ fn apply(
         match node.client.receive().map_err(|error| node.lost(&error))?.as_error() {
             None => {}
             // With `acl-replication`, a replica receives users from its primary.
-            Some(text) if text.starts_with("READONLY") && id.0 < Kind::Library => {}
+            Some(text) if text.starts_with("READONLY") && id.kind < Kind::Library => {}
             Some(text) => drop(failures.insert(label(id), format!("{}: {text}", node.address))),
         }
     }

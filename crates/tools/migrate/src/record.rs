@@ -10,7 +10,7 @@ use base::Millis;
 use engine::data::image::{self, Limits};
 use json::Document;
 use rdb::format::value_type;
-use rdb::{LoadedValue, StreamImage};
+use rdb::{LoadedValue, StreamId, StreamImage};
 use std::fmt;
 use values::digest::{Digest, ValueDigest};
 use values::{Kind, ModuleTypeId};
@@ -183,7 +183,7 @@ fn normalize(value: &mut LoadedValue, horizon: Millis) -> ValueDigest {
 
 /// Adds what determines the entries that consumers receive. Redis does not replicate all times, counters and idle consumers.
 fn stream_state(mut digest: ValueDigest, stream: &StreamImage) -> ValueDigest {
-    let bytes = |(ms, sequence): (u64, u64)| [ms.to_be_bytes(), sequence.to_be_bytes()].concat();
+    let bytes = |id: StreamId| [id.ms.to_be_bytes(), id.seq.to_be_bytes()].concat();
     digest = digest.part(&bytes(stream.last_id));
     for group in &stream.groups {
         digest = digest.unordered(&[&group.name, &bytes(group.last_id)]);

@@ -40,7 +40,7 @@ pub(crate) fn run(step: Step, migration: &Migration) -> Result<bool> {
         }
         (Step::Copy(options), state, Some(store)) => {
             let trigger = Trigger::Requests(Listener::bind(directory)?);
-            copy(migration, (source, target), &store, state, options, trigger)
+            copy(migration, source, target, &store, state, options, trigger)
         }
         (Step::Rollback(options, cutover), state, Some(store)) => {
             roll_back(migration, &store, state, options, cutover)
@@ -191,7 +191,7 @@ fn roll_back(
             "{refusal}. To overwrite the source with the target, use --replace"
         )));
     }
-    copy(migration, (target, source), store, state, options, Trigger::Automatic(cutover))
+    copy(migration, target, source, store, state, options, Trigger::Automatic(cutover))
 }
 
 /// Fails if the addresses of the sides do not permit a complete copy.
@@ -208,7 +208,8 @@ fn check_addresses(origin: &Deployment, destination: &Deployment) -> Result<()> 
 
 fn copy(
     migration: &Migration,
-    (origin, destination): (&Deployment, &Deployment),
+    origin: &Deployment,
+    destination: &Deployment,
     store: &Store,
     state: Option<State>,
     options: CopyOptions,

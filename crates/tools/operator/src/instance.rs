@@ -124,9 +124,9 @@ fn run(options: Options) -> Result<ExitCode, String> {
     duty("cluster", cluster::run)?;
     let answering = Arc::clone(&agent);
     web::serve(listener, None, move |request| {
+        let (process, report) = answering.shared.report();
         // Other agents, including those of earlier releases, read a response until the connection closes.
-        probes::respond(&request.path, &answering.shared.report())
-            .with_header("Connection", "close")
+        probes::respond(&request.path, process, &report).with_header("Connection", "close")
     })
     .map_err(|error| error.to_string())?;
     Ok(supervise::run(&agent, &stop))

@@ -40,9 +40,14 @@ impl Graph {
             let top = level.min(self.top_level());
             let mut start = self.descend(vector.view(), top);
             for layer in (0..=top).rev() {
-                let limits = (ef.max(self.m), usize::MAX);
-                let candidates =
-                    self.search_layer(vector.view(), start, layer, limits, &mut |_| true);
+                let candidates = self.search_layer(
+                    vector.view(),
+                    start,
+                    layer,
+                    ef.max(self.m),
+                    usize::MAX,
+                    &mut |_| true,
+                );
                 start = candidates[0];
                 layers[layer] = candidates;
             }

@@ -94,7 +94,7 @@ impl Graph {
         if self.is_empty() {
             return Vec::new();
         }
-        self.search_layer(query, self.descend(query, 0), 0, (ef, effort), filter)
+        self.search_layer(query, self.descend(query, 0), 0, ef, effort, filter)
     }
 
     /// Returns the `count` nearest nodes that pass `filter`, by comparing `query` with every node.
@@ -138,7 +138,8 @@ impl Graph {
         query: Vector<&[u8]>,
         start: Neighbor,
         layer: usize,
-        (ef, effort): (usize, usize),
+        ef: usize,
+        effort: usize,
         filter: &mut dyn FnMut(NodeId) -> bool,
     ) -> Vec<Neighbor> {
         let mut visited = vec![0; (self.len() as usize).div_ceil(64)];

@@ -25,8 +25,9 @@ pub(super) const APPEND: Command = Command {
         ..GROW
     },
     run: |cx, args| {
-        let target = (args.key()?, text(args)?);
-        insert(cx, args, target, None, &"json.arrappend")
+        let key = args.key()?;
+        let path = text(args)?;
+        insert(cx, args, key, path, None, &"json.arrappend")
     },
     subcommands: &[],
 };
@@ -40,9 +41,10 @@ pub(super) const INSERT: Command = Command {
         ..GROW
     },
     run: |cx, args| {
-        let target = (args.key()?, text(args)?);
+        let key = args.key()?;
+        let path = text(args)?;
         let index = integer(args)?;
-        insert(cx, args, target, Some(index), &"json.arrinsert")
+        insert(cx, args, key, path, Some(index), &"json.arrinsert")
     },
     subcommands: &[],
 };
@@ -105,7 +107,8 @@ fn position(index: i64, len: usize, position_max: usize) -> usize {
 fn insert(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
-    (key, path): (&[u8], &str),
+    key: &[u8],
+    path: &str,
     index: Option<i64>,
     event: &'static &'static str,
 ) -> CommandResult {
@@ -115,7 +118,7 @@ fn insert(
     let depth = documents.iter().map(|one| one.root().depth()).max().unwrap_or(0);
     let changes = Changes::new(args.request(), path);
     let update = Update { event, moves_items: index.is_some(), changes };
-    let results = update.run(cx, (key, path), |target, plan| {
+    let results = update.run(cx, key, path, |target, plan| {
         let Some(len) = target.value.array().map(Container::len) else { return Ok(None) };
         let index = index.unwrap_or(signed(len));
         if !(-signed(len)..=signed(len)).contains(&index) {
@@ -158,7 +161,7 @@ fn pop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         Changes::new(request, path)
     };
     let update = Update { event: &"json.arrpop", moves_items: true, changes };
-    let results = update.run(cx, (key, path), |target, plan| {
+    let results = update.run(cx, key, path, |target, plan| {
         Ok(target.value.array().map(|array| {
             let at = position(index, array.len(), array.len().saturating_sub(1));
             // As in Redis, popping an empty array counts as a change.
@@ -192,7 +195,7 @@ fn trim(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let stop = integer(args)?;
     let changes = Changes::new(args.request(), path);
     let update = Update { event: &"json.arrtrim", moves_items: true, changes };
-    let results = update.run(cx, (key, path), |target, plan| {
+    let results = update.run(cx, key, path, |target, plan| {
         let Some(len) = target.value.array().map(Container::len) else { return Ok(None) };
         let end = len.min(position(stop, len, len) + 1);
         let start = position(start, len, end);

@@ -140,12 +140,13 @@ fn arrlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn objlen(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let errors = (JsonError::NoPathOr("not an object"), JsonError::ValueType("object"));
-    objects(cx, args, errors, |reply, object| reply.integer(signed(object.len())))
+    let no_key = JsonError::NoPathOr("not an object");
+    let wrong_type = JsonError::ValueType("object");
+    objects(cx, args, no_key, wrong_type, |reply, object| reply.integer(signed(object.len())))
 }
 
 fn objkeys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    objects(cx, args, (JsonError::NoKey, JsonError::NoPathOr("not an object")), |reply, object| {
+    objects(cx, args, JsonError::NoKey, JsonError::NoPathOr("not an object"), |reply, object| {
         reply.array(object.len());
         object.items().for_each(|(name, _)| reply.bulk(name));
     })
@@ -155,7 +156,8 @@ fn objkeys(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 fn objects(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
-    (no_key, wrong_type): (JsonError, JsonError),
+    no_key: JsonError,
+    wrong_type: JsonError,
     write: fn(&mut Writer<'_>, Container<'_>),
 ) -> CommandResult {
     let key = args.key()?;

@@ -28,7 +28,7 @@ pub(super) const NUMINCRBY: Command = Command {
         summary: "Adds to the numbers at a path.",
         ..ARITHMETIC
     },
-    run: |cx, args| calculate(cx, args, &"json.numincrby", (i128::checked_add, |a, b| a + b)),
+    run: |cx, args| calculate(cx, args, &"json.numincrby", ADD),
     subcommands: &[],
 };
 
@@ -38,7 +38,7 @@ pub(super) const NUMMULTBY: Command = Command {
         summary: "Multiplies the numbers at a path.",
         ..ARITHMETIC
     },
-    run: |cx, args| calculate(cx, args, &"json.nummultby", (i128::checked_mul, |a, b| a * b)),
+    run: |cx, args| calculate(cx, args, &"json.nummultby", MULTIPLY),
     subcommands: &[],
 };
 
@@ -48,9 +48,7 @@ pub(super) const NUMPOWBY: Command = Command {
         summary: "Raises the numbers at a path to a power.",
         ..ARITHMETIC
     },
-    run: |cx, args| {
-        calculate(cx, args, &"json.numpowby", (|a, b| a.checked_pow(b.try_into().ok()?), f64::powf))
-    },
+    run: |cx, args| calculate(cx, args, &"json.numpowby", POWER),
     subcommands: &[],
 };
 
@@ -78,7 +76,16 @@ pub(super) const STRAPPEND: Command = Command {
 };
 
 /// An operation on integers and on floats.
-type Operation = (fn(i128, i128) -> Option<i128>, fn(f64, f64) -> f64);
+#[derive(Clone, Copy)]
+struct Operation {
+    integers: fn(i128, i128) -> Option<i128>,
+    floats: fn(f64, f64) -> f64,
+}
+
+const ADD: Operation = Operation { integers: i128::checked_add, floats: |a, b| a + b };
+const MULTIPLY: Operation = Operation { integers: i128::checked_mul, floats: |a, b| a * b };
+const POWER: Operation =
+    Operation { integers: |a, b| a.checked_pow(b.try_into().ok()?), floats: f64::powf };
 
 fn calculate(
     cx: &mut Context<'_>,
@@ -102,7 +109,7 @@ fn calculate(
         plan.push(target.location, Edit::Replace(new));
         Ok(Some(new))
     };
-    let results = update.run_with(cx, (key, path), prepare, |changes, target, &new| match new {
+    let results = update.run_with(cx, key, path, prepare, |changes, target, &new| match new {
         // Redis would round the result to the narrowest format that held the array's previous elements.
         Value::Number(Number::Float(_)) if is_numeric_element(target) => {
             changes.record_result(target, new);
@@ -146,7 +153,7 @@ fn result(
     target: Target<'_>,
     old: Number,
     operand: Number,
-    (integers, floats): Operation,
+    operation: Operation,
     arrays: &mut IntegerArrays,
 ) -> Result<Number, JsonError> {
     let array = || resolve(target.root, target.location.split_last()?.1)?.array();
@@ -155,11 +162,11 @@ fn result(
     if let (Some(left), Some(right)) = (old.to_i128(), operand.to_i128())
         && (matches!((old, operand), (Number::Integer(_), Number::Integer(_))) || has_wide_range())
     {
-        let new = integers(left, right).and_then(Number::from_i128);
+        let new = (operation.integers)(left, right).and_then(Number::from_i128);
         let new = new.filter(|new| matches!(new, Number::Integer(_)) || has_wide_range());
         return new.ok_or(JsonError::Overflow);
     }
-    let new = floats(old.to_f64(), operand.to_f64());
+    let new = (operation.floats)(old.to_f64(), operand.to_f64());
     match (new.is_finite(), array().and_then(Container::precision)) {
         (true, format) => Ok(Number::Float(format.and_then(|one| one.round(new)).unwrap_or(new))),
         (false, Some(Precision::F32 | Precision::F64)) => Err(JsonError::Overflow),
@@ -172,7 +179,7 @@ fn toggle(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let path = text(args)?;
     let changes = Changes::new(args.request(), path);
     let update = Update { event: &"json.toggle", moves_items: false, changes };
-    let results = update.run(cx, (key, path), |target, plan| {
+    let results = update.run(cx, key, path, |target, plan| {
         let Value::Bool(old) = target.value else { return Ok(None) };
         plan.push(target.location, Edit::Replace(Value::Bool(!old)));
         Ok(Some(!old))
@@ -191,7 +198,7 @@ fn strappend(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let tail = Document::parse(text(args)?, None);
     let changes = Changes::new(args.request(), path);
     let update = Update { event: &"json.strappend", moves_items: false, changes };
-    let results = update.run(cx, (key, path), |target, plan| {
+    let results = update.run(cx, key, path, |target, plan| {
         let Value::String(old) = target.value else { return Ok(None) };
         let tail = tail.as_ref().map_err(|error| JsonError::Argument(*error))?;
         let Value::String(tail) = tail.root() else { return Err(JsonError::ValueType("string")) };

@@ -468,7 +468,7 @@ fn load_chunk(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         return Err(BloomError::BadData.into());
     }
     let (index, offset) = bloom.locate_chunk(cursor, chunk).ok_or(BloomError::ChunkOffset)?;
-    if !bloom.fits((index, offset), chunk) {
+    if !bloom.fits(index, offset, chunk) {
         return Err(BloomError::ChunkSize.into());
     }
     cx.keys

@@ -445,7 +445,8 @@ fn load_chunk(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         (None, _) => return Err(FilterError::NotFound.into()),
         (Some(cuckoo), _) => {
             let position = cuckoo.locate_chunk(cursor, chunk);
-            let position = position.filter(|&at| !chunk.is_empty() && cuckoo.fits(at, chunk));
+            let position = position
+                .filter(|&(index, offset)| !chunk.is_empty() && cuckoo.fits(index, offset, chunk));
             let (index, offset) = position.ok_or(CuckooError::Chunk)?;
             cx.keys.edit_extension(key, |cuckoo: &mut Cuckoo| {
                 cuckoo.tables[index].slots.write(offset, chunk)

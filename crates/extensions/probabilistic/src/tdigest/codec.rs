@@ -75,7 +75,7 @@ fn load(fields: &mut FieldReader<'_>, _: u16) -> Result<ExtensionRef, DecodeErro
         (_, 0) if min <= max => {}
         _ => return Err(INVALID),
     }
-    Ok(ExtensionRef::new(Digest::from_merged(compression, (min, max), centroids, merges)))
+    Ok(ExtensionRef::new(Digest::from_merged(compression, min, max, centroids, merges)))
 }
 
 fn finite(number: f64) -> Result<f64, DecodeError> {

@@ -61,13 +61,14 @@ impl Clone for Digest {
 
 impl Digest {
     pub(super) fn new(compression: u32) -> Digest {
-        Digest::from_merged(compression, (f64::MAX, f64::MIN), Vec::new(), 0)
+        Digest::from_merged(compression, f64::MAX, f64::MIN, Vec::new(), 0)
     }
 
     /// Creates a digest with an empty buffer. The sum of the weights must fit 63 bits.
     pub(super) fn from_merged(
         compression: u32,
-        (min, max): (f64, f64),
+        min: f64,
+        max: f64,
         centroids: Vec<Centroid>,
         merges: u64,
     ) -> Digest {

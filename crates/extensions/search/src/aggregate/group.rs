@@ -147,7 +147,8 @@ impl Groups {
     pub(super) fn add_columns(
         &mut self,
         grouping: &Grouping,
-        (reader, sources): (&Reader<'_>, &[Source]),
+        reader: &Reader<'_>,
+        sources: &[Source],
         part: u16,
         documents: &[DocId],
     ) -> Result<bool> {

@@ -180,7 +180,7 @@ impl<'a> Planner<'a> {
             Some((number, field))
                 if field.has(option::SORTABLE) && (!is_explicit || is_exact(field.options)) =>
             {
-                Source::sortable((number, field))
+                Source::sortable(number, field)
             }
             _ => Source::field(self.definition, name, true),
         }

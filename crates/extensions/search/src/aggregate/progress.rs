@@ -229,7 +229,7 @@ impl Pipeline {
         progress.matched += hits.len();
         if let (Sink::Groups(groups), Some(Step::Group(grouping))) =
             (&mut progress.sink, self.steps.first())
-            && groups.add_columns(grouping, (reader, &self.sources), part, &hits.documents)?
+            && groups.add_columns(grouping, reader, &self.sources, part, &hits.documents)?
         {
             return Ok(());
         }

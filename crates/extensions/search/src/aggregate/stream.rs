@@ -30,7 +30,8 @@ pub(crate) struct Aggregation {
 
 pub(crate) struct Stream {
     aggregation: Arc<Aggregation>,
-    snapshot: (View, Loader),
+    view: View,
+    loader: Loader,
     plan: Plan,
     progress: Progress,
     scope: Arc<Scope>,
@@ -41,13 +42,13 @@ impl Aggregation {
     /// Takes a snapshot, and plans the query on it.
     pub(crate) fn open(&self, run: &Run<'_>) -> Result<((View, Loader), Plan)> {
         let sources = &self.pipeline.sources;
-        let snapshot = run.open(&[&self.selection], Source::fields(sources))?;
+        let (view, loader) = run.open(&[&self.selection], Source::fields(sources))?;
         let plan = run.plan(
-            &snapshot.0,
+            &view,
             &self.selection,
             sources.iter().any(|one| matches!(one, Source::Score)),
         )?;
-        Ok((snapshot, plan))
+        Ok(((view, loader), plan))
     }
 
     /// Returns a test for whether this share of the timeout has passed.
@@ -60,20 +61,20 @@ impl Aggregation {
 
 impl Stream {
     pub(crate) fn open(aggregation: &Arc<Aggregation>, run: &Run<'_>) -> Result<Box<Stream>> {
-        let (mut snapshot, plan) = aggregation.open(run)?;
-        snapshot.0.release_vectors();
-        let reader = Reader::new(run, &snapshot, &aggregation.selection, &plan);
+        let ((mut view, loader), plan) = aggregation.open(run)?;
+        view.release_vectors();
+        let reader = Reader::new(run, &view, &loader, &aggregation.selection, &plan);
         let mut progress = aggregation.pipeline.start(&reader, aggregation.counts, true);
         // If counting takes long, the total grows with the pages.
         let is_over = aggregation.deadline(4);
         let counts = aggregation.counts && progress.is_streaming();
-        for part in snapshot.0.part_numbers().take_while(|_| counts && !is_over()) {
+        for part in view.part_numbers().take_while(|_| counts && !is_over()) {
             progress.expected += reader.matcher.count(&plan, part)?;
         }
         drop(reader);
         let aggregation = Arc::clone(aggregation);
         let scope = Arc::clone(run.scope);
-        Ok(Box::new(Stream { aggregation, snapshot, plan, progress, scope, now: run.now }))
+        Ok(Box::new(Stream { aggregation, view, loader, plan, progress, scope, now: run.now }))
     }
 
     /// Returns whether more rows may follow.
@@ -93,7 +94,7 @@ impl Stream {
 
     /// Returns the size of the documents and segments that have been replaced since the snapshot.
     pub(crate) fn retained_bytes(&self) -> usize {
-        let (view, loader) = &self.snapshot;
+        let Stream { view, loader, .. } = self;
         loader.retained_bytes()
             + view.parts.iter().map(|part| part.segment.retired_bytes()).sum::<usize>()
     }
@@ -103,7 +104,7 @@ impl Stream {
     pub(crate) fn read(&mut self, run: &Run<'_>, count: usize) -> Result<Vec<Value>> {
         let Aggregation { selection, pipeline, .. } = &*self.aggregation;
         let is_over = self.aggregation.deadline(2);
-        let reader = Reader::new(run, &self.snapshot, selection, &self.plan);
+        let reader = Reader::new(run, &self.view, &self.loader, selection, &self.plan);
         let progress = &mut self.progress;
         let mut rows = Vec::new();
         loop {

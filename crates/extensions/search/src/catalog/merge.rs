@@ -57,8 +57,8 @@ fn definition_commands(new: &Definition, old: Option<&Definition>) -> Vec<Vec<By
 }
 
 /// Returns a step as a RESP array.
-pub(crate) fn encode_step((db, words): &Step) -> Bytes {
-    resp::command(&[&[db.to_string().into_bytes()], &words[..]].concat())
+pub(crate) fn encode_step(db: DbId, words: &[Bytes]) -> Bytes {
+    resp::command(&[&[db.to_string().into_bytes()], words].concat())
 }
 
 impl Catalog {
@@ -105,7 +105,10 @@ impl Catalog {
 
     /// Returns the catalog as a sequence of commands. Equal catalogs have equal encodings.
     pub(crate) fn encode(&self) -> Bytes {
-        self.steps_from(&Catalog::default()).iter().flat_map(encode_step).collect()
+        self.steps_from(&Catalog::default())
+            .iter()
+            .flat_map(|(db, words)| encode_step(*db, words))
+            .collect()
     }
 
     /// Applies the result of [`Catalog::encode`] or [`encode_step`].

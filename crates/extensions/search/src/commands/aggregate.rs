@@ -133,8 +133,8 @@ impl Query for Aggregate {
             return self.first_page(run, cursors, options);
         }
         let Aggregation { selection, pipeline, counts, .. } = &*self.aggregation;
-        let (snapshot, plan) = self.aggregation.open(run)?;
-        let reader = Reader::new(run, &snapshot, selection, &plan);
+        let ((view, loader), plan) = self.aggregation.open(run)?;
+        let reader = Reader::new(run, &view, &loader, selection, &plan);
         if self.nearest.is_none() {
             return pipeline.reduce(&reader, *counts);
         }

@@ -181,7 +181,7 @@ impl<'a> Head<'a> {
             Code::VectorNotAllowed
                 .fail("Vector expressions are not allowed in FT.HYBRID SEARCH or VSIM FILTER")
         };
-        let field = common.definition.field(self.field).ok_or_else(|| {
+        let (number, field) = common.definition.field(self.field).ok_or_else(|| {
             Code::Syntax.error(format_args!("Unknown field `{}`", show(self.field)))
         })?;
         let name = self.vector.strip_prefix(b"$").ok_or_else(|| {
@@ -190,13 +190,13 @@ impl<'a> Head<'a> {
         let blob = common.parameters.get(name).ok_or_else(|| {
             Code::NoParameter.error(format_args!("Parameter not found `{}`", show(name)))
         })?;
-        let mut query = VectorQuery::new(field, name, blob, self.reach)?;
+        let mut query = VectorQuery::new(number, field, name, blob, self.reach)?;
         self.vector_options.iter().try_for_each(|[name, value]| query.set_option(name, value))?;
         query.yields = Some(HIDDEN_VECTOR_SCORE.to_vec());
         let filter = self.filter.map(select).transpose()?.map(|filter| filter.root);
         let vectors = common
             .selection(Node::new(Kind::Vector(Box::new(query)), filter.into_iter().collect()));
-        let metric = if let FieldType::Vector(options) = field.1.kind {
+        let metric = if let FieldType::Vector(options) = field.kind {
             options.space.metric
         } else {
             Metric::L2
@@ -314,10 +314,10 @@ impl Query for Hybrid {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
         let sources = &self.pipeline.sources;
         let mut rows = Vec::new();
-        let snapshot = run.open(&self.selections.each_ref(), Source::fields(sources))?;
+        let (view, loader) = run.open(&self.selections.each_ref(), Source::fields(sources))?;
         for (side, selection) in self.selections.iter().enumerate() {
-            let plan = run.plan(&snapshot.0, selection, side == 0)?;
-            let reader = Reader::new(run, &snapshot, selection, &plan);
+            let plan = run.plan(&view, selection, side == 0)?;
+            let reader = Reader::new(run, &view, &loader, selection, &plan);
             let mut top = Top::new(vec![(TEXT_SCORE + side, side == 0)], self.counts[side], false);
             top.search(&reader, sources, false)?;
             for hit in top.into_hits() {

@@ -143,7 +143,7 @@ impl<'a> Options<'a> {
         };
         let sort_key = self.sort.map(|(name, _)| match (definition.field(name), source(name)) {
             (Some((number, field)), _) if field.has(option::SORTABLE) => {
-                Ok(Source::sortable((number, field)))
+                Ok(Source::sortable(number, field))
             }
             (Some(_), Source::Field(_)) => Ok(Source::field(definition, name, true)),
             (None, Source::Field(_)) => Code::NoProperty
@@ -334,14 +334,14 @@ impl Search {
 
 impl Query for Search {
     fn collect(&self, run: &Run<'_>) -> Result<Table> {
-        let snapshot = run.open(&[&self.selection], Source::fields(&self.sources))?;
+        let (view, loader) = run.open(&[&self.selection], Source::fields(&self.sources))?;
         let count = if run.is_distributed() { self.shard_rows() } else { self.window.end() };
         let plan = run.plan(
-            &snapshot.0,
+            &view,
             &self.selection,
             count > 0 && (self.flags[1] || self.descends.is_none()),
         )?;
-        let reader = Reader::new(run, &snapshot, &self.selection, &plan);
+        let reader = Reader::new(run, &view, &loader, &self.selection, &plan);
         let mut top = Top::new(self.order().keys, count, self.descends == Some(true));
         let total = top.search(&reader, &self.sources, self.counts)?;
         let rows = top

@@ -84,7 +84,8 @@ impl Loader {
     /// Passes the document of `key` to `read`. A document on disk is read without loading it into the keyspace.
     pub(crate) fn with<T>(
         &self,
-        (index, keyspace): (&Index, &Keyspace),
+        index: &Index,
+        keyspace: &Keyspace,
         key: &[u8],
         clock: &Clock<'_>,
         read: impl FnOnce(Document<'_>) -> Result<T>,

@@ -147,9 +147,9 @@ impl<'a> Parser<'a> {
     }
 
     fn vector(&mut self, name: Token<'_>, reach: Reach) -> Result<VectorQuery> {
-        let field = self.lookup(name, "VECTOR")?.ok_or_else(|| name.syntax_error())?;
+        let (number, field) = self.lookup(name, "VECTOR")?.ok_or_else(|| name.syntax_error())?;
         let parameter = self.expect(Class::Parameter)?;
-        VectorQuery::new(field, parameter.text, self.value(parameter)?, reach)
+        VectorQuery::new(number, field, parameter.text, self.value(parameter)?, reach)
     }
 
     /// Parses the rest of `filter=>[KNN ...]`.
@@ -205,7 +205,8 @@ impl Circle {
 
 impl VectorQuery {
     pub(crate) fn new(
-        (number, field): (usize, &Field),
+        number: usize,
+        field: &Field,
         parameter: &[u8],
         blob: &[u8],
         reach: Reach,

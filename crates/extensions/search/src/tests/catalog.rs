@@ -79,8 +79,8 @@ fn the_steps_between_two_catalogs_turn_one_into_the_other() {
     ];
     for (old, new) in all.iter().flat_map(|old| all.iter().map(move |new| (old, new))) {
         let mut result = old.clone();
-        new.steps_from(old).iter().for_each(|step| {
-            result.apply_encoded(&crate::catalog::merge::encode_step(step)).unwrap();
+        new.steps_from(old).iter().for_each(|(db, words)| {
+            result.apply_encoded(&crate::catalog::merge::encode_step(*db, words)).unwrap();
         });
         assert_eq!(result.encode(), new.encode());
     }

@@ -136,7 +136,7 @@ fn a_running_query_loads_documents_as_they_were() {
     let locator = index.definition().locator(b"n");
     let server = server.shared().unwrap();
     let load = |key: &[u8]| {
-        loader.with((&index, server.data().keyspace()), key, &clock, |document| {
+        loader.with(&index, server.data().keyspace(), key, &clock, |document| {
             locator.load(document, Millis(0), JsonFormat::First, &clock)
         })
     };

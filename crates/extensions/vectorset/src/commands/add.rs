@@ -150,7 +150,7 @@ fn vadd(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         }
     }
     let add = |set: &mut VectorSet, values: &[f32]| {
-        set.add((addition.name, values, addition.ef), addition.attributes, prepared)
+        set.add(addition.name, values, addition.ef, addition.attributes, prepared)
     };
     let existing = cx.keys.peek(key).map(extension_value);
     let is_new = if let Some(value) = existing {

@@ -215,8 +215,8 @@ impl Reader {
         arguments: &[Vec<u8>],
         line_number: usize,
     ) -> Result<(), LineError> {
-        if let Some(found) = self.loaded.settings.find(name) {
-            return self.setting(found, arguments, line_number);
+        if let Some((at, row)) = self.loaded.settings.find(name) {
+            return self.setting(at, row, arguments, line_number);
         }
         let lower = String::from_utf8_lossy(name).to_ascii_lowercase();
         let raw = || {
@@ -247,7 +247,8 @@ impl Reader {
 
     fn setting(
         &mut self,
-        (at, row): (usize, &'static Row),
+        at: usize,
+        row: &'static Row,
         arguments: &[Vec<u8>],
         line_number: usize,
     ) -> Result<(), LineError> {

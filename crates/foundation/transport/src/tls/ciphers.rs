@@ -177,13 +177,14 @@ fn select_tls12(list: &str) -> Result<(Vec<Cipher>, u32), TlsError> {
 fn extract(ciphers: &mut Vec<Cipher>, rule: &str) -> Vec<Cipher> {
     // No cipher has two key exchanges, so in `ECDHE+RSA` the operator means the certificate.
     let rule = if rule.contains("ECDH") { rule.replace("+RSA", "+aRSA") } else { rule.into() };
-    let is_match = |cipher: &mut Cipher| rule.split('+').all(|keyword| matches(cipher, keyword));
+    let is_match =
+        |(name, suite): &mut Cipher| rule.split('+').all(|keyword| matches(name, *suite, keyword));
     ciphers.extract_if(.., is_match).collect()
 }
 
 /// Returns whether a cipher matches a keyword. In OpenSSL, `RSA` means RSA key exchange and `SHA256` means an HMAC, so
 /// neither matches any supported cipher.
-fn matches((name, suite): &Cipher, keyword: &str) -> bool {
+fn matches(name: &str, suite: SupportedCipherSuite, keyword: &str) -> bool {
     match keyword {
         "DEFAULT" | "ALL" | "HIGH" | "TLSv1.2" | "ECDH" | "ECDHE" | "EECDH" | "kECDHE"
         | "kEECDH" => true,
@@ -191,6 +192,6 @@ fn matches((name, suite): &Cipher, keyword: &str) -> bool {
         "ECDSA" | "aECDSA" => name.contains("-ECDSA-"),
         "AES" | "AESGCM" | "FIPS" => name.contains("-AES"),
         "AES128" | "AES256" | "CHACHA20" => name.contains(keyword),
-        _ => keyword == *name || suite.suite().as_str() == Some(keyword),
+        _ => keyword == name || suite.suite().as_str() == Some(keyword),
     }
 }

@@ -51,8 +51,8 @@ impl Commands {
     /// Adds the summaries, which combine calls and percentiles.
     pub(super) fn finish(self, page: &mut Page) {
         for (name, steps) in &self.latencies {
-            if let Some(&all) = self.calls.get(name) {
-                page.summary("latency_percentiles_usec", &[("cmd", name)], steps, all);
+            if let Some(&(count, sum)) = self.calls.get(name) {
+                page.summary("latency_percentiles_usec", &[("cmd", name)], steps, count, sum);
             }
         }
     }

@@ -38,7 +38,9 @@ pub(crate) fn collect(
     page: &mut Page,
     connection: &mut Connection,
     patterns: &str,
-    (databases, batch, groups_max): (usize, u64, usize),
+    databases: usize,
+    batch: u64,
+    groups_max: usize,
 ) -> Result<(), String> {
     let patterns = split(patterns);
     if patterns.is_empty() {

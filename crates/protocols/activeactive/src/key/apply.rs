@@ -122,10 +122,10 @@ fn apply_changes(editor: &mut Editor<'_>, operation: &Operation<'_>) {
                 }
             }
             Change::Increment { run, before, after } => {
-                increment(editor, origin, name, run, (*before, after));
+                increment(editor, origin, name, run, *before, after);
             }
             Change::Proposal { rank, digest, value } => {
-                edit::consider(editor, origin, name, (*rank, *digest, *value));
+                edit::consider(editor, origin, name, *rank, *digest, *value);
             }
             Change::Request if name.tag() == Tag::MemberExpiry => {
                 retained = lapse::retain_if_extended(editor, origin, name).then(|| name.clone());
@@ -258,7 +258,7 @@ fn reset(editor: &mut Editor<'_>, origin: &Origin, name: &Name, reset: &Reset<'_
         }
         resolved(editor, name, &mut element, before.as_deref())
     } else {
-        edit::reset_edited(editor, name, &mut element, (dot, value))
+        edit::reset_edited(editor, name, &mut element, dot, value)
     };
     let is_outlived = |at: &[u8]| tag.is_expiry() && lapse::is_outlived(editor, origin, name, at);
     let visible = match visible {
@@ -282,7 +282,8 @@ fn increment(
     origin: &Origin,
     name: &Name,
     run: &Run,
-    (expected, after): (Option<&[u8]>, &[u8]),
+    expected: Option<&[u8]>,
+    after: &[u8],
 ) {
     let mut element = editor.load(name);
     let before = editor.get(name);

@@ -184,7 +184,8 @@ pub(super) fn reset_edited<'a>(
     editor: &mut Editor<'_>,
     name: &Name,
     element: &mut Element,
-    (dot, value): (Dot, Option<&'a [u8]>),
+    dot: Dot,
+    value: Option<&'a [u8]>,
 ) -> Visible<'a> {
     let tag = name.tag();
     let stamp = dot.stamp;
@@ -250,7 +251,9 @@ pub(super) fn consider(
     editor: &mut Editor<'_>,
     origin: &Origin,
     name: &Name,
-    (rank, proposed, value): (Rank, u64, Option<&[u8]>),
+    rank: Rank,
+    proposed: u64,
+    value: Option<&[u8]>,
 ) {
     let mut element = editor.load(name);
     let time = origin.stamp.time;

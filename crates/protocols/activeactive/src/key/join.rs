@@ -52,7 +52,7 @@ struct Side<'a> {
 }
 
 impl<'a> Side<'a> {
-    fn new((record, value): Stored<'a>, coverage: &'a Coverage) -> Side<'a> {
+    fn new(record: Option<&'a [u8]>, value: Option<&'a [u8]>, coverage: &'a Coverage) -> Side<'a> {
         let mut element = Element::load(record);
         element.expand_with_base(value);
         Side { element, value, coverage }
@@ -107,7 +107,8 @@ impl Changes {
         &mut self,
         name: &Name,
         mut element: Element,
-        (before, after): (Option<&[u8]>, Option<Vec<u8>>),
+        before: Option<&[u8]>,
+        after: Option<Vec<u8>>,
         is_behind: bool,
     ) {
         element.contract(after.as_deref());
@@ -141,8 +142,8 @@ impl Join<'_, '_> {
             return false;
         }
         let own = self.coverage(&self.seen, None);
-        let is_new = |(name, stored): (Name, Stored<'_>)| {
-            let element = Side::new(stored, &own).element;
+        let is_new = |(name, (record, value)): (Name, Stored<'_>)| {
+            let element = Side::new(record, value, &own).element;
             let is_unseen = element.contributions().all(|stamp| !own.covers(stamp));
             element.is_live() && is_unseen && element.dispute.is_none() && !name.tag().is_marker()
         };
@@ -196,23 +197,18 @@ impl Join<'_, '_> {
             changes.duplicates.retain(|name| !records.contains_key(name));
         }
         for (name, value) in &differences {
-            let stored = (records.get(name).map(Vec::as_slice), value.as_deref());
-            let received = self.state.get(name);
-            let remote = Side::new(received, &sender);
+            let record = records.get(name).map(Vec::as_slice);
+            let local = || Side::new(record, value.as_deref(), &own);
+            let (received_record, received_value) = self.state.get(name);
+            let remote = Side::new(received_record, received_value, &sender);
             match self.rejoin {
                 _ if name.tag() == Tag::JsonMember => {
-                    changes.elements.extend(join_markers(name, stored.0, received.0));
+                    changes.elements.extend(join_markers(name, record, received_record));
                 }
                 _ if name.tag().is_marker() => {}
-                None => self.join(key, name, (&Side::new(stored, &own), &remote), &mut changes),
+                None => self.join(key, name, &local(), &remote, &mut changes),
                 Some(rejoin) => {
-                    self.rebase(
-                        rejoin,
-                        key,
-                        name,
-                        (Side::new(stored, &own), &remote),
-                        &mut changes,
-                    );
+                    self.rebase(rejoin, key, name, local(), &remote, &mut changes);
                 }
             }
         }
@@ -263,7 +259,8 @@ impl Join<'_, '_> {
         rejoin: Rejoin<'_>,
         key: &dyn Key,
         name: &Name,
-        (mut local, remote): (Side<'_>, &Side<'_>),
+        mut local: Side<'_>,
+        remote: &Side<'_>,
         changes: &mut Changes,
     ) {
         let is_duplicate = changes.duplicates.contains(name);
@@ -276,7 +273,7 @@ impl Join<'_, '_> {
         }
         let is_sent = |stamp| remote.covers(stamp);
         local.element =
-            rejoin.own_writes(&local.element, (&remote.element, is_sent), has_counterpart);
+            rejoin.own_writes(&local.element, &remote.element, is_sent, has_counterpart);
         // The edited value may lack confirmed edits. A HyperLogLog is united instead, and other regions compute a counter from its runs.
         let can_repeat = rejoin.has_operations
             && local.element.dots.is_empty()
@@ -294,16 +291,17 @@ impl Join<'_, '_> {
             remote.value.map(<[u8]>::to_vec)
         } else {
             changes.has_own_writes = true;
-            self.resolve(key, name.tag(), (&local, remote), &mut joined, changes)
+            self.resolve(key, name.tag(), &local, remote, &mut joined, changes)
         };
-        changes.add(name, joined, (local.value, value), true);
+        changes.add(name, joined, local.value, value, true);
     }
 
     fn join(
         &self,
         key: &dyn Key,
         name: &Name,
-        (local, remote): (&Side<'_>, &Side<'_>),
+        local: &Side<'_>,
+        remote: &Side<'_>,
         changes: &mut Changes,
     ) {
         let is_new = |stamp| !local.is_stable(stamp) && !local.has_superseded(stamp);
@@ -330,7 +328,7 @@ impl Join<'_, '_> {
         let value = if !is_behind {
             local.value.map(<[u8]>::to_vec)
         } else if remote.differs_from(&joined) {
-            self.resolve(key, name.tag(), (local, remote), &mut joined, changes)
+            self.resolve(key, name.tag(), local, remote, &mut joined, changes)
         } else {
             joined.dispute = remote.element.dispute;
             remote.value.map(<[u8]>::to_vec)
@@ -353,7 +351,7 @@ impl Join<'_, '_> {
             changes.concurrent.insert(name.clone());
         }
         if joined != local.element || is_behind {
-            changes.add(name, joined, (local.value, value), is_behind);
+            changes.add(name, joined, local.value, value, is_behind);
         }
     }
 
@@ -362,7 +360,8 @@ impl Join<'_, '_> {
         &self,
         key: &dyn Key,
         tag: Tag,
-        (local, remote): (&Side<'_>, &Side<'_>),
+        local: &Side<'_>,
+        remote: &Side<'_>,
         joined: &mut Element,
         changes: &mut Changes,
     ) -> Option<Vec<u8>> {

@@ -50,7 +50,8 @@ impl Rejoin<'_> {
     pub(super) fn own_writes(
         &self,
         element: &Element,
-        (theirs, is_sent): (&Element, impl Fn(Stamp) -> bool),
+        theirs: &Element,
+        is_sent: impl Fn(Stamp) -> bool,
         has_counterpart: bool,
     ) -> Element {
         let is_unsent = |stamp: Stamp, is_wanted: bool| {

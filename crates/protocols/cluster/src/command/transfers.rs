@@ -50,7 +50,7 @@ impl Cluster {
         }
         for (slots, target) in begun {
             let name = RunId::generate(&mut self.random);
-            self.add_transfer(name, slots, (self.myself.id, target));
+            self.add_transfer(name, slots, self.myself.id, target);
         }
         Ok(ok())
     }
@@ -65,7 +65,7 @@ impl Cluster {
             return Err("Slots are not served by this node.".to_owned());
         }
         self.refuse_leaving(&slots)?;
-        self.add_transfer(name, slots, (self.myself.id, target));
+        self.add_transfer(name, slots, self.myself.id, target);
         Ok(ok())
     }
 
@@ -194,7 +194,7 @@ impl Cluster {
             return Err("another ASM task is already in progress".to_owned());
         }
         let name = RunId::generate(&mut self.random);
-        self.add_transfer(name, slots, (owner, self.myself.id));
+        self.add_transfer(name, slots, owner, self.myself.id);
         Ok(bulk(name))
     }
 
@@ -287,7 +287,7 @@ impl Cluster {
             ));
         }
         if self.transfers.known.iter().all(|one| one.name != name) {
-            self.add_transfer(name, slots, (source, self.myself.id));
+            self.add_transfer(name, slots, source, self.myself.id);
         }
         let known = &mut self.transfers.known;
         let Some(one) = known.iter_mut().find(|one| one.name == name && !one.phase.is_last())

@@ -33,7 +33,7 @@ fn earlier_terms_are_committed_only_with_the_marker() {
     let marker = group.host(0).marker().unwrap().clone();
     let own = group.ids(0).1;
     let commit = |durable, acked| {
-        marker.commit_offset((own, Offset(10)), Offset(durable), &[(group.ids(1).1, Offset(acked))])
+        marker.commit_offset(own, Offset(10), Offset(durable), &[(group.ids(1).1, Offset(acked))])
     };
     assert_eq!([commit(20, 10), commit(10, 20)], [None, None]);
     assert_eq!([commit(20, 11), commit(12, 20)], [Some(Offset(11)), Some(Offset(12))]);

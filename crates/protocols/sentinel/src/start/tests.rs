@@ -55,7 +55,7 @@ fn run_steps(
 /// lines. No other peer is reachable.
 fn verdict(configured: Option<u16>, text: &str) -> Verdict {
     let mut sentinel = sentinel(text);
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), configured.map(peer));
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, configured.map(peer));
     let mut now = BEGIN;
     loop {
         let mut response =
@@ -171,7 +171,7 @@ fn newest_configuration_of_any_sentinel_wins() {
         ([Some(named(OWN, 1)), None, Some(named(7002, 2))], 7002),
         ([Some(named(7001, 3)), Some(named(OWN, 1)), Some(named(7002, 2))], 7001),
     ] {
-        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
         let step =
             run_steps(&mut start, BEGIN, &mut |query| of_group(query, views.clone(), &nothing));
         assert_eq!(step, Step::Begin(Verdict::Follow(peer(expected))), "{views:?}");
@@ -190,7 +190,7 @@ fn redis_sentinel_still_reports_a_replaced_primary() {
         // The other sentinels will receive the new configuration.
         ([before.clone(), before, old], None),
     ] {
-        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
         let step =
             run_steps(&mut start, BEGIN, &mut |query| of_group(query, views.clone(), &nothing));
         let found = match step {
@@ -204,7 +204,7 @@ fn redis_sentinel_still_reports_a_replaced_primary() {
 #[test]
 fn missing_reply_is_not_an_empty_list() {
     for silent in ["SENTINELS", "REPLICAS"] {
-        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
         let mut response = |query: &Query| {
             let is_asked = query.command.get(1).is_some_and(|word| word == silent);
             (!is_asked)
@@ -235,7 +235,7 @@ fn primary_marked_as_down_starts_if_it_is_ahead_of_all_reachable_replicas() {
             ))
         };
         let views = [named(OWN, 1), named(OWN, 1), missed(OWN, 1)].map(Some);
-        let mut start = Start::new(head.clone(), (RunId::zero(), 0), None);
+        let mut start = Start::new(head.clone(), RunId::zero(), 0, None);
         let step = run_steps(&mut start, BEGIN, &mut |query| of_group(query, views.clone(), &info));
         assert_eq!(step == Step::Begin(Verdict::Primary), starts, "{offsets:?}");
     }
@@ -258,7 +258,7 @@ fn primary_marked_as_down_waits_for_the_failover() {
         // No replica can be promoted.
         ([known(), missed(), missed()], 0, false),
     ] {
-        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
         let holds = holds(priority);
         let mut step =
             |now| run_steps(&mut start, now, &mut |query| of_group(query, views.clone(), &holds));
@@ -275,7 +275,7 @@ fn primary_marked_as_down_waits_for_the_failover() {
 
 #[test]
 fn replica_promoted_during_a_round_is_still_queried() {
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     let holds = |port| {
         let keys = if port == 7002 { "db0:keys=1\r\n" } else { "" };
         Some(format!("role:slave\r\nslave_repl_offset:9\r\n{keys}"))
@@ -334,7 +334,7 @@ fn primary_yields_only_to_peers_that_are_ahead() {
         (head(Some(10), 1), held(local, 0, 0) + "loading:1\r\n", None),
         (head(Some(10), 1), String::new(), None),
     ] {
-        let mut start = Start::new(head.clone(), (group, 5), None);
+        let mut start = Start::new(head.clone(), group, 5, None);
         let info = |port| Some(if port == 7002 { holding.clone() } else { held(local, 0, 0) });
         let mut response =
             |query: &Query| of_group(query, [(); 3].map(|()| Some(named(OWN, 3))), &info);
@@ -352,7 +352,7 @@ fn ahead(port: u16, epoch: u64, is_marked_down: bool) -> Round {
 
 #[test]
 fn server_waits_for_the_maximum_duration_of_an_election() {
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     for (now, round, expected) in [
         (0, ahead(2, 1, true), None),
         (15_699, ahead(2, 1, true), None),
@@ -369,7 +369,7 @@ fn server_waits_for_the_maximum_duration_of_an_election() {
 
 #[test]
 fn wait_is_unlimited_while_the_sentinels_cannot_hold_an_election() {
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     for (now, is_marked_down, expected) in [
         (0, false, None),
         (9_000_000, false, None),
@@ -382,7 +382,7 @@ fn wait_is_unlimited_while_the_sentinels_cannot_hold_an_election() {
 
 #[test]
 fn peer_that_appears_late_gets_the_full_timeout() {
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     for (now, port, expected) in [
         (0, 2, None),
         (600, 3, None),
@@ -397,7 +397,7 @@ fn peer_that_appears_late_gets_the_full_timeout() {
 #[test]
 fn server_waits_for_an_unresponsive_peer_that_was_ahead() {
     let timeout = Millis(10_000);
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     for (now, round, expected) in [
         (0, Round::PeerAhead { peer: peer(2), epoch: 1, timeout, is_marked_down: false }, None),
         (1_000, Round::NoReply, None),
@@ -410,7 +410,7 @@ fn server_waits_for_an_unresponsive_peer_that_was_ahead() {
 
 #[test]
 fn clock_jumps_do_not_count_towards_timeouts() {
-    let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     let views = || [(); 3].map(|()| Some(named(OWN, 1)));
     let mut response = |query: &Query| of_group(query, views(), &|_| None);
     for now in [0, 60_000, 120_000, 180_000] {
@@ -426,7 +426,7 @@ fn unresponsive_peers_time_out() {
     for (silence, verdict) in
         [(Round::NoReply, Verdict::Primary), (Round::SentinelUnavailable, Verdict::AsConfigured)]
     {
-        let mut start = Start::new(DatasetHeader::default(), (RunId::zero(), 0), None);
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
         assert_eq!(start.decide(Millis(0), silence.clone()), None);
         assert_eq!(start.decide(Millis(2_999), silence.clone()), None);
         assert_eq!(start.decide(Millis(3_000), silence), Some(verdict));

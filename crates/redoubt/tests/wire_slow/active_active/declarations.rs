@@ -36,7 +36,7 @@ struct State {
 fn state(server: &TestNode, key: &str) -> State {
     let location = KeyLocation::of(key.as_bytes());
     let mut shard = server.node().data().keyspace().lock(location.shard());
-    StoredKey::inspect(server.node(), &mut shard, (DbId::ZERO, key.as_bytes()), location, |key| {
+    StoredKey::inspect(server.node(), &mut shard, DbId::ZERO, key.as_bytes(), location, |key| {
         State {
             kind: key.kind(),
             elements: key.elements().into_iter().collect(),
@@ -113,7 +113,8 @@ fn take_operations(server: &TestNode) -> BTreeSet<(Vec<u8>, Name)> {
 fn check_operations(
     spec: &CommandSpec,
     request: &str,
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     is_recorded: impl Fn(&Name) -> bool,
 ) {
     if is_recorded(&Tag::Deletions.name()) {
@@ -176,8 +177,8 @@ fn a_rejected_write_records_nothing_and_an_accepted_one_records_its_changes() {
                 rejected += 1;
             } else if before != after || !logged.is_empty() {
                 let named = take_operations(&server);
-                for (key, states) in KEYS.iter().zip(before.iter().zip(&after)) {
-                    check_operations(spec, &request, states, |name| {
+                for (key, (before, after)) in KEYS.iter().zip(before.iter().zip(&after)) {
+                    check_operations(spec, &request, before, after, |name| {
                         named.contains(&(key.as_bytes().to_vec(), name.clone()))
                     });
                 }

@@ -60,7 +60,7 @@ fn a_group_whose_sentinels_have_their_own_password() {
     Topology::group([primary.port, first.port, second.port]).agree().unwrap();
     let sentinel = |port: &str, line: &str| {
         let mut client =
-            crate::support::server::Client::connect(("127.0.0.1", port.parse().unwrap()));
+            crate::support::server::Client::connect("127.0.0.1", port.parse().unwrap());
         ask(&mut client, "auth other");
         active_active::shown(&client.call(&line.split(' ').collect::<Vec<_>>()))
     };

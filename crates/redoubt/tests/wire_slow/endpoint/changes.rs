@@ -7,7 +7,7 @@ use crate::support::server::{request, wait_until};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-fn migrate(from: &Node, to: &Node, (first, last): (u16, u16)) {
+fn migrate(from: &Node, to: &Node, first: u16, last: u16) {
     from.ok(&format!(
         "cluster migrateslots slotsrange {first} {last} node {}",
         to.ask("cluster myid")
@@ -51,8 +51,8 @@ fn pipelines_run_once_and_in_order_through_switchovers_and_migrations() {
         }
         let changes = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             switch_over(&nodes[0], &nodes[3]);
-            migrate(&nodes[3], &nodes[1], (800, 900));
-            migrate(&nodes[1], &nodes[2], (866, 866));
+            migrate(&nodes[3], &nodes[1], 800, 900);
+            migrate(&nodes[1], &nodes[2], 866, 866);
         }));
         is_done.store(true, Ordering::Relaxed);
         changes.unwrap();
@@ -70,9 +70,9 @@ fn a_scan_returns_every_key_through_a_switchover_and_a_migration() {
     switch_over(&nodes[0], &nodes[3]);
     cursor = scan(&mut client, &cursor, 100, &mut found);
     // One range has been visited, and one has not.
-    migrate(&nodes[3], &nodes[2], (0, 2_000));
+    migrate(&nodes[3], &nodes[2], 0, 2_000);
     cursor = scan(&mut client, &cursor, 100, &mut found);
-    migrate(&nodes[1], &nodes[3], (6_000, 9_000));
+    migrate(&nodes[1], &nodes[3], 6_000, 9_000);
     while cursor != "0" {
         cursor = scan(&mut client, &cursor, 100, &mut found);
     }
@@ -87,7 +87,7 @@ fn a_migration_is_no_deletion_for_subscribers() {
     let mut subscriber = connect(ports[0]);
     check(&mut client, &[("set {foo} 1", "OK")]);
     run(&mut subscriber, "subscribe __keyspace@0__:{foo}");
-    migrate(&nodes[2], &nodes[1], (12_182, 12_182));
+    migrate(&nodes[2], &nodes[1], 12_182, 12_182);
     nodes[2].wait("dbsize", |size| size == "Integer(0)");
     check(&mut client, &[("append {foo} 2", "2")]);
     assert_eq!(shown(&subscriber.reply()), "message __keyspace@0__:{foo} append");
@@ -105,7 +105,7 @@ fn waits_and_watches_follow_their_slot() {
     for watcher in &mut watchers {
         check(watcher, &[("watch {c}", "OK")]);
     }
-    migrate(&nodes[1], &nodes[0], (7_365, 7_365));
+    migrate(&nodes[1], &nodes[0], 7_365, 7_365);
     nodes[0].server.wait_for_parked(2);
     run(&mut connect(ports[3]), "rpush {c}jobs a a");
     for (popper, watcher) in poppers.iter_mut().zip(&mut watchers) {

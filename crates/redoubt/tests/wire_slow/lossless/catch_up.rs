@@ -4,13 +4,19 @@ use crate::support::lossless::{elected, group, restart, say, wait_for};
 use crate::support::server::{Server, ask, request, wait_until};
 use tempfile::TempDir;
 
-fn stop(server: Server) -> (u16, TempDir) {
-    (server.port, server.kill())
+/// A voter that was killed.
+struct Stopped {
+    port: u16,
+    dir: TempDir,
 }
 
-fn resume((port, dir): (u16, TempDir)) -> Server {
+fn stop(server: Server) -> Stopped {
+    Stopped { port: server.port, dir: server.kill() }
+}
+
+fn resume(stopped: Stopped) -> Server {
     let options = "--lossless yes --enable-debug-command yes --lossless-election-timeout 2000";
-    restart(dir, port, &options.split(' ').collect::<Vec<_>>())
+    restart(stopped.dir, stopped.port, &options.split(' ').collect::<Vec<_>>())
 }
 
 /// Writes more than the backlog holds, with commands that are not idempotent.

@@ -6,16 +6,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-type Stopped = (u16, TempDir);
+/// A voter that was killed.
+struct Stopped {
+    port: u16,
+    dir: TempDir,
+}
+
 /// The paths and the contents of files.
 type Backup = Vec<(PathBuf, Vec<u8>)>;
 
 fn stop(server: Server) -> Stopped {
-    (server.port, server.kill())
+    Stopped { port: server.port, dir: server.kill() }
 }
 
-fn resume((port, dir): Stopped) -> Server {
-    restart(dir, port, &[])
+fn resume(stopped: Stopped) -> Server {
+    restart(stopped.dir, stopped.port, &[])
 }
 
 /// Returns the newest part of the append-only file whose name has this end.
@@ -97,7 +102,7 @@ fn committed_writes_are_preserved_after_an_undetectable_rollback() {
 #[test]
 fn a_voter_without_its_vote_file_does_not_start_as_an_asynchronous_primary() {
     let stopped = stop(group(3).remove(1));
-    fs::remove_file(stopped.1.path().join("redoubt.vote")).unwrap();
+    fs::remove_file(stopped.dir.path().join("redoubt.vote")).unwrap();
     assert_refused(
         &resume(stopped),
         "set k v",
@@ -141,7 +146,7 @@ fn a_select_without_its_checksum_does_not_count_toward_the_offset() {
     let mut offsets = Vec::new();
     let select = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
     for contents in ["", select, &format!("{select}#SUM:0000")] {
-        fs::write(part(stopped.1.path(), "incr.aof"), contents).unwrap();
+        fs::write(part(stopped.dir.path(), "incr.aof"), contents).unwrap();
         let voter = resume(stopped);
         offsets.push(voter.info("master_repl_offset"));
         stopped = stop(voter);

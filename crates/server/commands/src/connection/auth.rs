@@ -93,9 +93,9 @@ pub(super) fn log_in(
     user: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    let attempt = (args.request().argument(0), cx.session.executing);
+    let command = args.request().argument(0);
     let accounts = cx.node.connections().accounts();
-    if accounts.log_in(&cx.session.info, (user, password), attempt) {
+    if accounts.log_in(&cx.session.info, user, password, command, cx.session.executing) {
         Ok(())
     } else if accounts.readiness.stage() == Stage::Loading {
         // The data may define the user, and clients do not retry after WRONGPASS.

@@ -238,7 +238,7 @@ pub(super) fn expire_fields(
         cx.changed(key, Event::HashExpire, done.len(), false);
         cx.effects.name_fields(cx.node, done.iter().copied());
         let mut digits = itoa::Buffer::new();
-        log_fields(cx, key, (b"HPEXPIREAT", &[digits.format(at.0).as_bytes()]), &done);
+        log_fields(cx, key, b"HPEXPIREAT", &[digits.format(at.0).as_bytes()], &done);
     }
     Ok(codes)
 }
@@ -296,7 +296,7 @@ pub(super) fn persist_fields(
     let done = of_code(fields, &edited.value, DONE);
     cx.effects.changed_by(cx.keys.db, key, Event::HashPersist, done.len());
     cx.effects.name_fields(cx.node, done.iter().copied());
-    log_fields(cx, key, (b"HPERSIST", &[]), &done);
+    log_fields(cx, key, b"HPERSIST", &[], &done);
     Ok(edited.value)
 }
 

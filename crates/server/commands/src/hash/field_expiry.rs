@@ -39,8 +39,8 @@ pub(crate) fn remove_expired<'a>(
         Ok(())
     })?;
     let emptied = removed.is_some_and(|edited| edited.removed);
-    let location = (cx.keys.db, key, Kind::Hash);
-    cx.effects.fields_expired(cx.node, location, &expired, emptied);
+
+    cx.effects.fields_expired(cx.node, cx.keys.db, key, Kind::Hash, &expired, emptied);
     Ok(())
 }
 
@@ -118,7 +118,8 @@ impl Syntax {
 pub(super) fn log_fields(
     cx: &mut Context<'_>,
     key: &[u8],
-    (verb, middle): (&[u8], &[&[u8]]),
+    verb: &[u8],
+    middle: &[&[u8]],
     fields: &[&[u8]],
 ) {
     let mut digits = itoa::Buffer::new();

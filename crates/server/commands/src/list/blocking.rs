@@ -121,7 +121,7 @@ fn blocking_pop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandR
         cx.effects.log_instead(cx.keys.db, &[pop_name(end), key]);
         return Ok(());
     }
-    wait(cx, request, (Kind::List, keys), timeout, TimeoutReply::NullArray);
+    wait(cx, request, Kind::List, keys, timeout, TimeoutReply::NullArray);
     Ok(())
 }
 
@@ -132,7 +132,7 @@ fn blmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     if pop_first(cx, &pop_args)? {
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::List, &pop_args.keys), timeout, TimeoutReply::NullArray);
+    wait(cx, args.request(), Kind::List, &pop_args.keys, timeout, TimeoutReply::NullArray);
     Ok(())
 }
 
@@ -146,7 +146,7 @@ fn blmove(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.effects.log_instead(cx.keys.db, &[b"LMOVE", source, destination, from, to]);
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::List, &[source]), timeout, TimeoutReply::Null);
+    wait(cx, args.request(), Kind::List, &[source], timeout, TimeoutReply::Null);
     Ok(())
 }
 
@@ -158,7 +158,7 @@ fn brpoplpush(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         cx.effects.log_instead(cx.keys.db, &[b"RPOPLPUSH", source, destination]);
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::List, &[source]), timeout, TimeoutReply::Null);
+    wait(cx, args.request(), Kind::List, &[source], timeout, TimeoutReply::Null);
     Ok(())
 }
 

@@ -213,7 +213,7 @@ fn blmovem(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let request = Move::parse(args)?;
     let timeout = wait_time(args.bytes()?, cx.now)?;
     if !request.with_options(args)?.run(cx)? {
-        wait(cx, args.request(), (Kind::List, &[request.source]), timeout, TimeoutReply::NullArray);
+        wait(cx, args.request(), Kind::List, &[request.source], timeout, TimeoutReply::NullArray);
     }
     Ok(())
 }

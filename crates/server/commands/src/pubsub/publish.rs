@@ -70,7 +70,8 @@ fn send(cx: &mut Context<'_>, args: &mut Args<'_>, is_sharded: bool) -> CommandR
         let add = |sum: i64, reply: Value| sum.saturating_add(reply.as_integer().unwrap_or(0));
         cx.gather(
             request,
-            (Reach::OtherNodes, &[request.argument(0), message.channel, b""]),
+            Reach::OtherNodes,
+            &[request.argument(0), message.channel, b""],
             move |replies| Value::Integer(replies.into_iter().fold(receivers, add)),
         );
         return Ok(());

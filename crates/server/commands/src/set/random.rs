@@ -109,7 +109,7 @@ fn spop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     for member in &taken {
         cx.reply.bulk(member);
     }
-    take(cx, key, &taken, (len, count.is_some()))
+    take(cx, key, &taken, len, count.is_some())
 }
 
 /// Removes `taken` from the set at `key`, which has `len` members. Emptying the set is replicated as a key deletion if
@@ -118,7 +118,8 @@ fn take(
     cx: &mut Context<'_>,
     key: &[u8],
     taken: &[Vec<u8>],
-    (len, may_empty): (usize, bool),
+    len: usize,
+    may_empty: bool,
 ) -> CommandResult {
     let db = cx.keys.db;
     cx.keys.declare(key, || {

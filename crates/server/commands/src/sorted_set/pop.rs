@@ -261,7 +261,7 @@ fn bzpop(cx: &mut Context<'_>, args: &mut Args<'_>, end: End) -> CommandResult {
         cx.effects.log_instead(cx.keys.db, &[end.verb(), key]);
         return Ok(());
     }
-    wait(cx, args.request(), (Kind::SortedSet, &keys), timeout, TimeoutReply::NullArray);
+    wait(cx, args.request(), Kind::SortedSet, &keys, timeout, TimeoutReply::NullArray);
     Ok(())
 }
 
@@ -273,7 +273,8 @@ fn bzmpop(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
         wait(
             cx,
             args.request(),
-            (Kind::SortedSet, &requested.keys),
+            Kind::SortedSet,
+            &requested.keys,
             timeout,
             TimeoutReply::NullArray,
         );

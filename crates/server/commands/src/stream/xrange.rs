@@ -69,21 +69,22 @@ fn count(args: &mut Args<'_>) -> Result<usize, CommandError> {
 fn xrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let (start, end) = (ids::start(args.bytes()?)?, ids::end(args.bytes()?)?);
-    write_reply(cx, args, key, (start, end), false)
+    write_reply(cx, args, key, start, end, false)
 }
 
 fn xrevrange(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let key = args.key()?;
     let end = args.bytes()?;
     let start = ids::start(args.bytes()?)?;
-    write_reply(cx, args, key, (start, ids::end(end)?), true)
+    write_reply(cx, args, key, start, ids::end(end)?, true)
 }
 
 fn write_reply(
     cx: &mut Context<'_>,
     args: &mut Args<'_>,
     key: &[u8],
-    (start, end): (StreamId, StreamId),
+    start: StreamId,
+    end: StreamId,
     backwards: bool,
 ) -> CommandResult {
     let count = count(args)?;

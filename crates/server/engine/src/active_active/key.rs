@@ -64,7 +64,8 @@ impl<'a> StoredKey<'a> {
     pub(super) fn new(
         node: &'a Node,
         shard: &'a mut Shard,
-        (db, key): (DbId, &'a [u8]),
+        db: DbId,
+        key: &'a [u8],
         location: KeyLocation,
     ) -> StoredKey<'a> {
         // The server that restores a backup has so many databases that these numbers are those of client databases.
@@ -100,11 +101,12 @@ impl<'a> StoredKey<'a> {
     pub fn inspect<T>(
         node: &'a Node,
         shard: &'a mut Shard,
-        key: (DbId, &'a [u8]),
+        db: DbId,
+        key: &'a [u8],
         location: KeyLocation,
         read: impl FnOnce(&StoredKey<'_>) -> T,
     ) -> T {
-        read(&StoredKey::new(node, shard, key, location))
+        read(&StoredKey::new(node, shard, db, key, location))
     }
 
     /// Returns the patch to log, if there is a change, and the events to publish.

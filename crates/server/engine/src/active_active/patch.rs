@@ -33,12 +33,12 @@ impl Context<'_> {
         let db = self.keys.db;
         let location = KeyLocation::of(key);
         let shard = self.keys.shard_at(location.shard()).ok_or(CommandError::Internal)?;
-        let mut stored = StoredKey::new(node, shard, (db, key), location);
+        let mut stored = StoredKey::new(node, shard, db, key, location);
         stored.load().map_err(|error| CommandError::unreadable(&error))?;
         let applied = apply(&mut stored, patch);
         let (_, events) = stored.finish();
         self.effects.changed_silently();
-        self.effects.announce(node, (db, key), &events);
+        self.effects.announce(node, db, key, &events);
         if node.is_staging() && db.kind() == DbKind::Client {
             // No other thread moves the backlog of a file that is being loaded to disk.
             let mut spool = FileSpool::new(node);
@@ -70,7 +70,7 @@ impl Context<'_> {
         if node.is_staging() {
             let marks = journal.marks();
             for index in journal.due_partitions() {
-                node.sweep_records((index, &mut node.data().keyspace().lock(index)), &marks, 0);
+                node.sweep_records(index, &mut node.data().keyspace().lock(index), &marks, 0);
             }
         }
         Ok(())

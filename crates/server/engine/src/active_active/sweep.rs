@@ -36,7 +36,8 @@ impl Node {
     /// Sweeps the records of `shard`, which has the number `index`. Takes O(records).
     pub fn sweep_records(
         &self,
-        (index, shard): (u16, &mut Shard),
+        index: u16,
+        shard: &mut Shard,
         marks: &SlotMap<Marks>,
         horizon_us: u64,
     ) -> Vec<Disputed> {
@@ -56,13 +57,13 @@ impl Node {
             }
         }
         for (db, key, count) in shortened {
-            let mut stored = StoredKey::new(self, shard, (db.base(), &key), KeyLocation::of(&key));
+            let mut stored = StoredKey::new(self, shard, db.base(), &key, KeyLocation::of(&key));
             stored.edit_in::<List>(db, |commands| {
                 commands.remove_at(End::Left, count, HISTORY_LIMITS);
             });
         }
         for (db, key, verdicts) in changed {
-            let mut stored = StoredKey::new(self, shard, (db.base(), &key), KeyLocation::of(&key));
+            let mut stored = StoredKey::new(self, shard, db.base(), &key, KeyLocation::of(&key));
             let mut proposals = Vec::new();
             for (name, verdict) in verdicts {
                 match verdict {

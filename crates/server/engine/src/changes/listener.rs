@@ -15,7 +15,7 @@ pub trait LockedData {
     fn shard(&mut self, index: u16) -> Option<(&mut Shard, &mut Transaction)>;
 
     /// Logs `command`, which has been applied to a key and has caused `events`.
-    fn log(&mut self, key: (DbId, &[u8]), command: &[&[u8]], events: &[SubkeyEvent]);
+    fn log(&mut self, db: DbId, key: &[u8], command: &[&[u8]], events: &[SubkeyEvent]);
 }
 
 /// A write command that has just run.

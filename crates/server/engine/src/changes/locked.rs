@@ -32,12 +32,12 @@ impl LockedData for LockedEffects<'_> {
         Some((shard, &mut self.effects.operations))
     }
 
-    fn log(&mut self, (db, key): (DbId, &[u8]), command: &[&[u8]], events: &[SubkeyEvent]) {
+    fn log(&mut self, db: DbId, key: &[u8], command: &[&[u8]], events: &[SubkeyEvent]) {
         self.effects.push(db, command);
         if !events.is_empty() {
             self.node.data().add_changes(1);
         }
-        self.effects.announce(self.node, (db, key), events);
+        self.effects.announce(self.node, db, key, events);
     }
 }
 
@@ -77,7 +77,9 @@ impl Effects {
         node: &Node,
         locks: &mut dyn LockedShards,
         recording: Option<Box<dyn Recording>>,
-        (db, request, result): (DbId, Request<'_>, &CommandResult),
+        db: DbId,
+        request: Request<'_>,
+        result: &CommandResult,
     ) {
         LockedEffects { node, shards: Shards::Set(locks), effects: self }.record_removals();
         let Some(recording) = recording else { return self.end(node, db, request) };

@@ -109,8 +109,10 @@ impl Accounts {
     pub fn log_in(
         &self,
         client: &ClientInfo,
-        (name, password): (&[u8], &[u8]),
-        (object, is_queued): (&[u8], bool),
+        name: &[u8],
+        password: &[u8],
+        object: &[u8],
+        is_queued: bool,
     ) -> bool {
         let user = self.user(name).filter(|user| user.accepts_password(password));
         let credential = Credential::password(password);

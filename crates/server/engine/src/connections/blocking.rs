@@ -83,7 +83,9 @@ const NEVER: u64 = u64::MAX;
 impl Waiter {
     /// Creates the waiter for `client`. `command` is an index into the command table.
     pub(crate) fn new(
-        (client, db, protocol): (&Arc<ClientInfo>, DbId, Protocol),
+        client: &Arc<ClientInfo>,
+        db: DbId,
+        protocol: Protocol,
         command: usize,
         request: Request<'_>,
         wait: Wait<'_>,

@@ -216,7 +216,7 @@ impl PubSub {
         }
         let registry = self.registry.lock();
         let Some(list) = registry.shards.get(channel) else { return 0 };
-        deliver(loops, (list, of_shard(is_primary)), Kind::Shard, &[b"smessage", channel, message])
+        deliver(loops, list, of_shard(is_primary), Kind::Shard, &[b"smessage", channel, message])
     }
 
     /// Sends `message` to `channel` and returns the number of receivers. O(receivers + patterns).
@@ -238,12 +238,12 @@ impl PubSub {
         let mut receivers = 0;
         if let Some(list) = registry.channels.get(channel) {
             receivers +=
-                deliver(loops, (list, receives), Kind::Channel, &[b"message", channel, message]);
+                deliver(loops, list, receives, Kind::Channel, &[b"message", channel, message]);
         }
         for (pattern, list) in &registry.patterns {
             if glob::matches(pattern, channel, false) {
                 let words = [b"pmessage", &**pattern, channel, message];
-                receivers += deliver(loops, (list, receives), Kind::Pattern, &words);
+                receivers += deliver(loops, list, receives, Kind::Pattern, &words);
             }
         }
         receivers
@@ -370,7 +370,8 @@ fn note(session: &Session) {
 /// Sends `words` to the selected subscribers in `list`, and returns their number. The second element is the subscribed name.
 fn deliver(
     loops: &Loops,
-    (list, receives): (&[Subscriber], impl Fn(&Subscriber) -> bool),
+    list: &[Subscriber],
+    receives: impl Fn(&Subscriber) -> bool,
     kind: Kind,
     words: &[&[u8]],
 ) -> usize {

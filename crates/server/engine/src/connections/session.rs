@@ -350,13 +350,15 @@ impl Session {
 
     /// Creates a waiter for this session's `request`. `command` is an index into the command table.
     pub(crate) fn wait(&self, command: usize, request: Request<'_>, wait: Wait<'_>) -> Arc<Waiter> {
-        Arc::new(Waiter::new((&self.info, self.db, self.protocol), command, request, wait))
+        Arc::new(Waiter::new(&self.info, self.db, self.protocol, command, request, wait))
     }
 
     /// Like [`Session::wait`], for the deferred reply of a command that has already run.
     pub(crate) fn wait_for_answer(&self, command: usize, request: Request<'_>) -> Arc<Waiter> {
-        let own = (&self.info, self.db, self.protocol);
-        Arc::new(Waiter::new(own, command, request, Wait::for_itself()).for_answer())
+        let wait = Wait::for_itself();
+        Arc::new(
+            Waiter::new(&self.info, self.db, self.protocol, command, request, wait).for_answer(),
+        )
     }
 
     /// Returns the session's memory usage in bytes, excluding its buffers.

@@ -211,7 +211,7 @@ impl Expirer {
             }
             ExpiredItem::Fields { key, kind, fields, emptied } => {
                 node.telemetry().stats().expired_subkeys_active.add(fields.len() as u64);
-                worker.effects.fields_expired(node, (db, key, kind), fields, emptied);
+                worker.effects.fields_expired(node, db, key, kind, fields, emptied);
             }
             ExpiredItem::ColdHash(key) => cold_hash = Some(key.to_vec()),
         });

@@ -80,7 +80,8 @@ impl Node {
         &self,
         locks: &mut LockSet<'_>,
         db: Option<DbId>,
-        (command, request): (&CommandEntry, Request<'_>),
+        command: &CommandEntry,
+        request: Request<'_>,
     ) -> SmallVec<[u16; 8]> {
         let mut shards = SmallVec::new();
         if !command.flags.has(Flag::FollowsLinks) {
@@ -122,8 +123,8 @@ impl Node {
         requests: impl IntoIterator<Item = (&'static CommandEntry, Request<'r>)>,
     ) -> Result<(), LinkError> {
         let reservations = self.data().reservations();
-        for request in requests {
-            let shards = self.linked_shards(locks, db, request);
+        for (command, request) in requests {
+            let shards = self.linked_shards(locks, db, command, request);
             if !locks.extend(&shards) {
                 return Err(LinkError::Contended);
             }

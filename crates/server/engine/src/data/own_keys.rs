@@ -112,7 +112,10 @@ impl OwnKeys {
         for _ in 0..STEP_KEYS {
             let Some((name, check)) = self.schedule.lock().pop_due(now) else { return false };
             let settled_at = Some(check.written_at + WRITTEN_AFTER).filter(|at| *at > now);
-            let next = expire(keyspace, &name, now, &mut free).into_iter().chain(settled_at).min();
+            let next = expire(keyspace, name.0, &name.1, now, &mut free)
+                .into_iter()
+                .chain(settled_at)
+                .min();
             let mut schedule = self.schedule.lock();
             // A write in the meantime has scheduled an earlier check.
             if let Some(due_at) = next.filter(|_| !schedule.checks.contains_key(&name)) {
@@ -127,17 +130,18 @@ impl OwnKeys {
 /// Removes a key if it has expired. Returns when to check it again, unless it is absent or has no expiry.
 fn expire(
     keyspace: &Keyspace,
-    (db, key): &Name,
+    db: DbId,
+    key: &[u8],
     now: Millis,
     free: impl FnMut(Entry),
 ) -> Option<Millis> {
     let location = KeyLocation::of(key);
     let Some(mut shard) = keyspace.try_lock(location.shard()) else { return Some(now + Millis(1)) };
-    let at = shard.find(*db, location.hash, key)?.expire_at()?;
+    let at = shard.find(db, location.hash, key)?.expire_at()?;
     if at > now {
         return Some(at.min(now + CHECK_INTERVAL_MAX));
     }
-    shard.remove(*db, location.hash, key).into_iter().for_each(free);
+    shard.remove(db, location.hash, key).into_iter().for_each(free);
     None
 }
 

@@ -30,8 +30,8 @@ impl Propagation {
     }
 
     /// Restricts the commands added since the mark to the chosen targets.
-    pub(super) fn part(&mut self, batch: &mut Batch, (targets, mark): (Targets, Mark)) {
-        batch.propagate_only_to(mark, (targets.file, targets.replicas), &mut self.detours);
+    pub(super) fn part(&mut self, batch: &mut Batch, targets: Targets, mark: Mark) {
+        batch.propagate_only_to(mark, targets.file, targets.replicas, &mut self.detours);
     }
 
     /// Takes the differences for the append-only file, if any.

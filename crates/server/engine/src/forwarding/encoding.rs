@@ -10,10 +10,10 @@ use spec::{Flag, Forwarding, KeyFlag};
 /// Returns the part that runs a command, or a transaction with all its queued commands, on `destination`.
 pub(crate) fn part(case: &Admission<'_>, destination: Destination) -> Part {
     let mut request = Vec::new();
-    for queued in case.node.queued_commands(case.session, case.command) {
-        encode(case, queued, &mut request);
+    for (command, queued) in case.node.queued_commands(case.session, case.command) {
+        encode(case, command, queued, &mut request);
     }
-    encode(case, (case.command, case.request), &mut request);
+    encode(case, case.command, case.request, &mut request);
     Part { route: route(case, destination), request }
 }
 
@@ -77,7 +77,8 @@ fn needs_remote_checks(case: &Admission<'_>) -> bool {
 #[inline]
 pub(super) fn encode(
     case: &Admission<'_>,
-    (command, request): (&CommandEntry, Request<'_>),
+    command: &CommandEntry,
+    request: Request<'_>,
     out: &mut Vec<u8>,
 ) {
     let Admission { node, session, .. } = *case;

@@ -87,7 +87,8 @@ impl Gather {
     /// Like [`Gather::new`], for a command whose row declares how its replies are merged.
     pub(crate) fn by_row(
         node: &Node,
-        (reach, how): (Reach, ReplyJoin),
+        reach: Reach,
+        how: ReplyJoin,
         request: Vec<u8>,
         writes: bool,
     ) -> Gather {

@@ -26,7 +26,8 @@ impl PerSlot {
     /// Divides the command of `case`, or a command of its transaction. Returns `None` if the last key has too few values.
     pub(crate) fn new(
         case: &Admission<'_>,
-        (command, request): (&CommandEntry, Request<'_>),
+        command: &CommandEntry,
+        request: Request<'_>,
         join: ReplyJoin,
     ) -> Option<PerSlot> {
         let keys = KeyList::of(command, request)?;

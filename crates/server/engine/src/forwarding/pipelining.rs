@@ -68,7 +68,9 @@ impl Node {
     pub fn pipelining(
         &self,
         session: &Session,
-        (command, request, first): (&CommandEntry, Request<'_>, Slot),
+        command: &CommandEntry,
+        request: Request<'_>,
+        first: Slot,
         routes: &Routes,
         pipeline: Pipeline,
     ) -> Pipelining {
@@ -121,7 +123,8 @@ impl Node {
     pub fn encode_pipelined(
         &self,
         session: &Session,
-        (command, request): (&CommandEntry, Request<'_>),
+        command: &CommandEntry,
+        request: Request<'_>,
         out: &mut Vec<u8>,
     ) {
         session.info.set_last_command(command.index);
@@ -129,7 +132,7 @@ impl Node {
             session.info.remove_tracking(tracking::flag::CACHING);
         }
         let case = Admission { node: self, session, command, request };
-        encoding::encode(&case, (command, request), out);
+        encoding::encode(&case, command, request, out);
     }
 
     /// Returns whether the order of two encoded requests matters: they share a key, and one of them may write.

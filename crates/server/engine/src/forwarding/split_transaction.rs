@@ -72,7 +72,7 @@ impl SplitTransaction {
             let first = slots.next();
             let mut split = match command.command.spec.forwarding {
                 Forwarding::PerSlot(join) if slots.any(|slot| Some(slot) != first) => Some(
-                    PerSlot::new(case, (command, request), join)
+                    PerSlot::new(case, command, request, join)
                         .ok_or_else(|| CommandError::Arity(command.full_name.clone()))?,
                 ),
                 _ => None,
@@ -81,7 +81,7 @@ impl SplitTransaction {
                 split.take_commands().into_iter().map(|(slot, bytes)| (Some(slot), bytes)).collect()
             } else {
                 let mut bytes = Vec::new();
-                encoding::encode(case, (command, request), &mut bytes);
+                encoding::encode(case, command, request, &mut bytes);
                 vec![(first, bytes)]
             };
             for (target, bytes) in &commands {

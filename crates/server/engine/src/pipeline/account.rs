@@ -63,7 +63,8 @@ impl Worker<'_> {
         session: &Session,
         command: &'static CommandEntry,
         request: Request<'_>,
-        (failed, reply_bytes): (bool, usize),
+        failed: bool,
+        reply_bytes: usize,
     ) {
         session.info.count_command();
         let bytes_in = request.span_bytes() as u64;
@@ -100,7 +101,7 @@ impl Worker<'_> {
             self.node.telemetry().latency().note(monitored, event, spent);
         }
         if self.node.telemetry().access_flags().enabled() & access_flags::OF_COMMANDS != 0 {
-            self.note_usage(session, command, request, (spent, reply_bytes));
+            self.note_usage(session, command, request, spent, reply_bytes);
         }
         self.timing.may_share = self.may_share();
         if command.flags.has(Flag::SkipSlowlog) {
@@ -109,7 +110,7 @@ impl Worker<'_> {
         let settings = self.node.settings();
         let log_command = |threshold: i64, amount: u64, reason: Reason| {
             if threshold >= 0 && amount >= threshold.unsigned_abs() {
-                self.node.log_command(&session.info, command, request, (reason, amount));
+                self.node.log_command(&session.info, command, request, reason, amount);
             }
         };
         log_command(settings.slowlog_log_slower_than.get(), spent, Reason::Slow);
@@ -155,7 +156,8 @@ impl Worker<'_> {
         session: &Session,
         command: &'static CommandEntry,
         request: Request<'_>,
-        (spent, reply_bytes): (u64, usize),
+        spent: u64,
+        reply_bytes: usize,
     ) {
         if self.node.telemetry().hotkeys().is_active() && command.full_name != "hotkeys|start" {
             let bytes = request.encoded_bytes() + reply_bytes as u64;
@@ -174,7 +176,7 @@ impl Worker<'_> {
             && !command.flags.has(Flag::RunsScript);
         if is_standalone && self.node.telemetry().counts_slots() {
             let slot = Node::slot_of(command, request);
-            self.note_slot(session, slot, (spent, request.encoded_bytes()), reply_bytes);
+            self.note_slot(session, slot, spent, request.encoded_bytes(), reply_bytes);
         }
     }
 
@@ -183,7 +185,8 @@ impl Worker<'_> {
         &self,
         session: &Session,
         slot: Option<Slot>,
-        (micros, bytes_in): (u64, u64),
+        micros: u64,
+        bytes_in: u64,
         reply_bytes: usize,
     ) {
         let Some(slot) = slot else { return };
@@ -206,7 +209,8 @@ impl Node {
                 &waiter.client,
                 command,
                 waiter.request.request(),
-                (Reason::Slow, spent_us),
+                Reason::Slow,
+                spent_us,
             );
         }
     }
@@ -217,7 +221,8 @@ impl Node {
         client: &ClientInfo,
         command: &CommandEntry,
         request: Request<'_>,
-        (reason, amount): (Reason, u64),
+        reason: Reason,
+        amount: u64,
     ) {
         let settings = self.settings();
         let len_max = match reason {

@@ -112,9 +112,9 @@ impl Worker<'_> {
         raw: &[u8],
         current: &dyn Fn() -> bool,
     ) -> ApplyResult {
-        let request =
-            (request, if prepared.is_outdated() { self.prepare(request) } else { *prepared });
-        let ran = catch_unwind(AssertUnwindSafe(|| self.step(session, request, raw, current)));
+        let prepared = if prepared.is_outdated() { self.prepare(request) } else { *prepared };
+        let ran =
+            catch_unwind(AssertUnwindSafe(|| self.step(session, request, prepared, raw, current)));
         let result = ran.unwrap_or_else(|_| {
             self.recover(session);
             Err(ApplyError::Panicked)
@@ -122,7 +122,7 @@ impl Worker<'_> {
         if !self.deferred.is_empty() {
             self.serve_deferred();
         }
-        result.unwrap_or_else(|error| ApplyResult::Failed(error.describe(request.0)))
+        result.unwrap_or_else(|error| ApplyResult::Failed(error.describe(request)))
     }
 
     /// Applies [independent](RequestBatch::is_independent) requests on behalf of a thread that has exclusive access, and
@@ -168,7 +168,8 @@ impl Worker<'_> {
     fn step(
         &mut self,
         session: &mut Session,
-        (request, prepared): (Request<'_>, PreparedRequest),
+        request: Request<'_>,
+        prepared: PreparedRequest,
         raw: &[u8],
         current: &dyn Fn() -> bool,
     ) -> Result<ApplyResult, ApplyError> {

@@ -11,6 +11,7 @@ use resp::request::{Arguments, Limits, Parser, Progress};
 use smallvec::SmallVec;
 use spec::Flag;
 use std::cell::Cell;
+use std::ops::Range;
 use structures::{Lines, PrefetchStage};
 
 /// The maximum number of requests in a batch.
@@ -92,6 +93,15 @@ pub(super) fn lock_and_prefetch<'a, 'k>(
     Some(locks)
 }
 
+/// The input of a connection, and the position of its next request.
+#[derive(Debug)]
+pub struct InputCursor<'a> {
+    /// The received bytes.
+    pub bytes: &'a [u8],
+    /// The index in `bytes` at which the next request starts.
+    pub at: &'a mut usize,
+}
+
 /// The reason why a batch stopped filling.
 #[derive(Debug)]
 pub enum Stop {
@@ -142,18 +152,19 @@ impl RequestBatch {
         self.pending.len() >= BATCH_MAX
     }
 
-    /// Adds the request that `arguments` describes. It begins at `start` in `input`, and its connection uses database
+    /// Adds the request that `arguments` describes. It occupies `span` of `input`, and its connection uses database
     /// `db`.
     #[inline]
     pub fn push(
         &mut self,
-        (slot, db): (usize, DbId),
+        slot: usize,
+        db: DbId,
         arguments: &Arguments,
         input: &[u8],
-        start: usize,
-        end: usize,
+        span: Range<usize>,
         table: &CommandTable,
     ) {
+        let Range { start, end } = span;
         let first = self.ranges.len();
         self.ranges.extend_from_slice(arguments.ranges());
         let is_inline = arguments.is_inline();
@@ -214,23 +225,24 @@ impl RequestBatch {
         self.pending.push(PendingRequest { ranges: (first, self.ranges.len()), ..pending.clone() });
     }
 
-    /// Adds the complete requests in `input` from `at`, and advances `at` past them. For a single connection, which
+    /// Adds the complete requests of `input`, and advances it past them. For a single connection, which
     /// uses database `db`.
     pub fn fill(
         &mut self,
-        (parser, limits): (&mut Parser, &Limits),
+        parser: &mut Parser,
+        limits: &Limits,
         arguments: &mut Arguments,
-        input: &[u8],
-        at: &mut usize,
+        input: InputCursor<'_>,
         db: DbId,
         table: &CommandTable,
     ) -> Stop {
+        let InputCursor { bytes: input, at } = input;
         while !self.is_full() {
             let start = *at;
             match parser.parse(input.get(start..).unwrap_or_default(), limits, arguments) {
                 Ok(Progress::Complete { consumed }) => {
                     *at += consumed;
-                    self.push((0, db), arguments, input, start, *at, table);
+                    self.push(0, db, arguments, input, start..*at, table);
                 }
                 Ok(Progress::Empty { consumed }) => {
                     *at += consumed;

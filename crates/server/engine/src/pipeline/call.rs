@@ -93,7 +93,7 @@ impl Call<'_, '_> {
         let mut args = Args::new(request, command.name_words);
         let mut result = (command.command.run)(&mut cx, &mut args);
         let left = cx.keys.finish();
-        self.collect_effects(left, (db, request), &result);
+        self.collect_effects(left, db, request, &result);
         // As in Redis, the line shows the database after the command.
         if is_monitored && !matches!(outcome, Outcome::Parked) {
             self.worker.effects.feed_monitors(node, self.session, &command.command.spec, request);
@@ -108,7 +108,7 @@ impl Call<'_, '_> {
             }
             result = Err(limit.into());
         }
-        self.complete((command, request), (&result, outcome), start)
+        self.complete(command, request, &result, outcome, start)
     }
 
     /// Returns whether a command that has run out of memory runs again later. Otherwise counts it as refused.
@@ -155,8 +155,10 @@ impl Call<'_, '_> {
     #[inline]
     fn complete(
         &mut self,
-        (command, request): (&'static CommandEntry, Request<'_>),
-        (result, outcome): (&CommandResult, Outcome),
+        command: &'static CommandEntry,
+        request: Request<'_>,
+        result: &CommandResult,
+        outcome: Outcome,
         start: usize,
     ) -> Outcome {
         if self.session.info.tracks(tracking::flag::ON) {
@@ -174,7 +176,7 @@ impl Call<'_, '_> {
         if !(matches!(outcome, Outcome::Blocked) && (keys || self.session.served)) {
             let shared = self.worker.large_values.reply.as_ref().map_or(0, |text| text.len() + 2);
             let reply_bytes = self.reply.len().saturating_sub(start) + shared;
-            self.worker.account(self.session, command, request, (failed, reply_bytes));
+            self.worker.account(self.session, command, request, failed, reply_bytes);
         }
         outcome
     }
@@ -244,7 +246,8 @@ impl Call<'_, '_> {
     fn collect_effects(
         &mut self,
         left: LookupEffects,
-        (db, request): (DbId, Request<'_>),
+        db: DbId,
+        request: Request<'_>,
         result: &CommandResult,
     ) {
         if left.hits > 0 {
@@ -254,7 +257,7 @@ impl Call<'_, '_> {
             self.worker.stats.misses.add(left.misses);
         }
         match left.noted {
-            Some(noted) => self.collect_key_records(*noted, (db, request, result)),
+            Some(noted) => self.collect_key_records(*noted, db, request, result),
             None => self.worker.effects.end(self.worker.node, db, request),
         }
     }
@@ -263,7 +266,9 @@ impl Call<'_, '_> {
     fn collect_key_records(
         &mut self,
         noted: KeyRecords,
-        command: (DbId, Request<'_>, &CommandResult),
+        db: DbId,
+        request: Request<'_>,
+        result: &CommandResult,
     ) {
         let Worker { node, effects, .. } = &mut *self.worker;
         if !noted.events.is_empty() {
@@ -273,9 +278,9 @@ impl Call<'_, '_> {
             effects.expired(node, *db, key);
         }
         for ExpiredMembers { db, key, kind, members, emptied } in &noted.ended {
-            effects.fields_expired(node, (*db, key, *kind), members, *emptied);
+            effects.fields_expired(node, *db, key, *kind, members, *emptied);
         }
-        effects.end_recorded(node, self.locks, noted.recording, command);
+        effects.end_recorded(node, self.locks, noted.recording, db, request, result);
         for key in noted.changed {
             effects.changed_cached(node, key, self.session.info.id);
         }

@@ -75,7 +75,8 @@ impl Worker<'_> {
         &mut self,
         batch: &RequestBatch,
         from: usize,
-        (slot, input): (usize, &[u8]),
+        slot: usize,
+        input: &[u8],
         mut db: DbId,
     ) {
         let mut bytes = 0;
@@ -123,7 +124,7 @@ impl Worker<'_> {
         if let Some(lease) = lease {
             tier.lease(lease, resumption);
         } else {
-            self.read_ahead(batch, at + 1, (parked.slot, input), session.db);
+            self.read_ahead(batch, at + 1, parked.slot, input, session.db);
             tier.load(std::mem::take(&mut self.reads.keys).into_iter(), resumption);
         }
         true
@@ -136,7 +137,7 @@ impl Worker<'_> {
         self.node.await_room();
         let Some(tier) = self.node.tier() else { return };
         self.node.memory().await_free(MemoryUse::Writes);
-        self.read_ahead(batch, 0, (0, input), db);
+        self.read_ahead(batch, 0, 0, input, db);
         if !self.reads.keys.is_empty() {
             tier.load_and_wait(self.reads.keys.drain(..));
         }

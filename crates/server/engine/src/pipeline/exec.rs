@@ -36,7 +36,7 @@ impl Worker<'_> {
     ) -> Outcome {
         let Some(queue) = &session.queue else { return Outcome::Done };
         if queue.broken {
-            self.account(session, command, Request::new(&[], &[]), (true, 0));
+            self.account(session, command, Request::new(&[], &[]), true, 0);
             return self.answer_refusal(session, Some(command), &CommandError::ExecAbort, out);
         }
         if let Some(outcome) = self.forward_if_requested(session, command, request, out) {
@@ -165,11 +165,11 @@ impl Call<'_, '_> {
         }
         // The duration of EXEC includes its commands.
         self.worker.clock_us = began_us;
-        self.worker.account(self.session, command, nothing, (false, 0));
+        self.worker.account(self.session, command, nothing, false, 0);
         if self.worker.node.telemetry().counts_slots() {
             let (slot, sent) = self.worker.node.slot_of_all(&queue.requests);
-            let cost = (self.worker.clock_us.saturating_sub(began_us), sent);
-            self.worker.note_slot(self.session, slot, cost, self.reply.len() - start);
+            let spent = self.worker.clock_us.saturating_sub(began_us);
+            self.worker.note_slot(self.session, slot, spent, sent, self.reply.len() - start);
         }
         self.finish();
         outcome

@@ -79,7 +79,7 @@ impl Worker<'_> {
         };
         let is_cluster = node.data().slots().is_on();
         let fallback = if is_cluster { Fallback::None } else { primary_fallback(node, session) };
-        self.follow_plan(plan, fallback, (session, command, request), out)
+        self.follow_plan(plan, fallback, session, command, request, out)
     }
 
     /// Forwards a command to the owners of its slots instead of redirecting the client. Returns `None` if the client is to
@@ -108,7 +108,7 @@ impl Worker<'_> {
         let plan =
             plan_in_cluster(&Admission { node: self.node, session, command, request }, legacy);
         let fallback = legacy.map_or(Fallback::None, |error| Fallback::Error(error.wire()));
-        Some(self.follow_plan(plan, fallback, (session, command, request), out))
+        Some(self.follow_plan(plan, fallback, session, command, request, out))
     }
 
     /// Forwards a script or transaction whose session requests that. Keys that this node watches keep a transaction on it.
@@ -141,7 +141,9 @@ impl Worker<'_> {
         &mut self,
         plan: Plan,
         fallback: Fallback,
-        (session, command, request): (&mut Session, &'static CommandEntry, Request<'_>),
+        session: &mut Session,
+        command: &'static CommandEntry,
+        request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
         session.postponed = false;
@@ -205,7 +207,8 @@ impl Context<'_> {
     pub fn gather(
         &mut self,
         request: Request<'_>,
-        (reach, arguments): (Reach, &[&[u8]]),
+        reach: Reach,
+        arguments: &[&[u8]],
         mut merge: impl FnMut(Vec<Value>) -> Value + Send + 'static,
     ) {
         let merge = move |replies: Vec<Reply>| merge(replies.iter().map(Reply::value).collect());
@@ -380,7 +383,7 @@ fn plan_in_cluster(case: &Admission<'_>, legacy: Option<&CommandError>) -> Plan 
             return Plan::Refuse(cross_slot(case, first, other));
         }
         _ if is_queued => None,
-        (_, Forwarding::PerSlot(join)) => match PerSlot::new(case, (command, case.request), join) {
+        (_, Forwarding::PerSlot(join)) => match PerSlot::new(case, command, case.request, join) {
             Some(split) => Some(Box::new(split)),
             None => return Plan::Refuse(CommandError::Arity(command.full_name.clone())),
         },
@@ -419,7 +422,7 @@ fn cross_slot(case: &Admission<'_>, first: &[u8], other: &[u8]) -> CommandError 
 /// Plans a command of an endpoint client whose row declares the nodes that run it.
 fn plan_without_keys(case: &Admission<'_>) -> Plan {
     let Admission { node, command, request, .. } = *case;
-    let reach = match endpoint::route(case) {
+    let (reach, join) = match endpoint::route(case) {
         EndpointRoute::Cursor => return Plan::Forward(Box::new(Scan::default())),
         EndpointRoute::AnyPrimary if command.flags.has(Flag::RunsScript) => {
             let slot = node.data().slots().routes().own_shard_slot().unwrap_or(0);
@@ -441,7 +444,7 @@ fn plan_without_keys(case: &Admission<'_>) -> Plan {
         EndpointRoute::Users | EndpointRoute::Settings => (Reach::AllNodes, ReplyJoin::Same),
         _ => (Reach::AnyPrimary, ReplyJoin::Same),
     };
-    if reach.0 == Reach::AllNodes
+    if reach == Reach::AllNodes
         && let Some(member) = node.cluster_members().iter().find(|member| member.is_failing)
     {
         return Plan::Refuse(CommandError::Text(format!(
@@ -453,6 +456,7 @@ fn plan_without_keys(case: &Admission<'_>) -> Plan {
     Plan::Forward(Box::new(Gather::by_row(
         node,
         reach,
+        join,
         resp::command(&request.arguments()),
         writes,
     )))

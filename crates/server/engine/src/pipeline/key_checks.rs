@@ -192,7 +192,7 @@ impl Call<'_, '_> {
             _ if self.locks.is_all() => Ok(()),
             ExecutionPath::Handoff | ExecutionPath::ScriptThread => Ok(()),
             ExecutionPath::SpeculativeCall => {
-                let linked = node.linked_shards(self.locks, db, (command, request));
+                let linked = node.linked_shards(self.locks, db, command, request);
                 return if linked.is_empty() { Ok(()) } else { Err(Obstacle::Linked) };
             }
             ExecutionPath::Single | ExecutionPath::Waiter => {

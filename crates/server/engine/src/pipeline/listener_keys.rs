@@ -40,7 +40,7 @@ impl ListenerKeys<'_, '_> {
     }
 
     /// Runs a write command of another primary that edits `key`, as a replica would. Returns whether it succeeded.
-    pub fn run(&mut self, (db, key): (DbId, &[u8]), request: &OwnedRequest) -> bool {
+    pub fn run(&mut self, db: DbId, key: &[u8], request: &OwnedRequest) -> bool {
         let request = request.request();
         let mut reply = Vec::new();
         let prepared = prepare(self.worker.node.table(), request);
@@ -72,7 +72,8 @@ impl<'n> Worker<'n> {
     pub fn with_listener_keys<T>(
         &mut self,
         session: &mut Session,
-        (shards, commands): (&mut SmallVec<[u16; 8]>, &[(DbId, OwnedRequest)]),
+        shards: &mut SmallVec<[u16; 8]>,
+        commands: &[(DbId, OwnedRequest)],
         writes: bool,
         action: impl FnOnce(&mut ListenerKeys<'_, 'n>) -> Option<T>,
     ) -> Option<T> {

@@ -196,7 +196,7 @@ impl Worker<'_> {
         if scope == Scope::All {
             show_command(session, command.index);
             return if command.flags.has(Flag::RunsScript) {
-                self.run_script(session, command, (prepared, request), out)
+                self.run_script(session, command, prepared, request, out)
             } else {
                 self.run_exclusive(session, command, request, out)
             };

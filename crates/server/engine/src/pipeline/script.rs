@@ -66,7 +66,8 @@ impl Worker<'_> {
         &mut self,
         session: &mut Session,
         command: &'static CommandEntry,
-        (prepared, request): (&PreparedRequest, Request<'_>),
+        prepared: &PreparedRequest,
+        request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
         if session.debug.is_some() && !command.flags.has(Flag::CallsFunction) {
@@ -96,7 +97,8 @@ impl Worker<'_> {
         let Some(mut locks) = LockSet::keys(self.node.data().keyspace(), &mut shards) else {
             return Outcome::Parked;
         };
-        let mark = (out.len(), self.clock_us);
+        let start = out.len();
+        let began_us = self.clock_us;
         let mut call = self.call(session, &mut locks, None, out);
         if let Err(obstacle) = call.prepare_keys(ExecutionPath::Single, command, request) {
             return call.handle_obstacle(obstacle, command, request);
@@ -116,7 +118,7 @@ impl Worker<'_> {
         if let Err(Halt::NotLocal(error)) = ran {
             return call.handle_obstacle(Obstacle::Refused(error), command, request);
         }
-        let outcome = call.conclude(command, request, ran, mark);
+        let outcome = call.conclude(command, request, ran, start, began_us);
         call.finish();
         outcome
     }
@@ -195,6 +197,19 @@ impl Worker<'_> {
 /// The result of looking up a request's script or function.
 pub(super) type ScriptLookup = Result<Rc<ScriptHandle>, CommandError>;
 
+/// One run of a script: its arguments, and what it may access.
+#[derive(Clone, Copy)]
+struct ScriptRun<'a> {
+    program: &'a ScriptHandle,
+    request: Request<'a>,
+    /// The first key and its location.
+    first: Option<(&'a [u8], KeyLocation)>,
+    keys: &'a [&'a [u8]],
+    args: &'a [&'a [u8]],
+    only_reads: bool,
+    reach: SlotScope,
+}
+
 impl Call<'_, '_> {
     /// Like [`Call::run`], but also runs scripts, without speculation. After one that must be rolled back, the worker has its error.
     pub(super) fn run_any(
@@ -206,15 +221,16 @@ impl Call<'_, '_> {
         if !command.flags.has(Flag::RunsScript) {
             return self.run_next(command, request, first);
         }
-        let mark = (self.reply.len(), self.worker.clock_us);
+        let start = self.reply.len();
+        let began_us = self.worker.clock_us;
         let found = self.worker.find_script(command, request);
         match self.script(command, request, first, &found) {
             Err(Halt::NotLocal(error)) => {
-                self.reply.truncate(mark.0);
+                self.reply.truncate(start);
                 self.worker.not_local = Some(error);
                 Outcome::Done
             }
-            ran => self.conclude(command, request, ran, mark),
+            ran => self.conclude(command, request, ran, start, began_us),
         }
     }
 
@@ -250,11 +266,10 @@ impl Call<'_, '_> {
         // Restored when the script finishes. After a panic, a new interpreter is created.
         let mut interpreter = std::mem::take(&mut self.worker.interpreter);
         let reach = SlotScope::of(flags, keys);
-        let script = (&**program, request, first);
+        let run = ScriptRun { program, request, first, keys, args, only_reads, reach };
         let start = self.reply.len();
         let budget = Budget::for_script(node, command);
-        let ran =
-            self.interpret(&mut interpreter, script, (only_reads, reach), (keys, args), &budget);
+        let ran = self.interpret(&mut interpreter, run, &budget);
         if let (Ok(_) | Err(Halt::Shortage(_)), Err(limit)) = (&ran, budget.status()) {
             // Like any other error of a script, this one does not undo its writes.
             self.discard_reply(start, limit, false);
@@ -268,9 +283,7 @@ impl Call<'_, '_> {
     fn interpret(
         &mut self,
         interpreter: &mut Interpreter,
-        (program, request, first): (&ScriptHandle, Request<'_>, Option<(&[u8], KeyLocation)>),
-        (only_reads, reach): (bool, SlotScope),
-        words: (&[&[u8]], &[&[u8]]),
+        run: ScriptRun<'_>,
         budget: &Budget<'_>,
     ) -> Result<Option<Slot>, Halt> {
         self.worker.effects.begin_transaction();
@@ -289,15 +302,15 @@ impl Call<'_, '_> {
                 program: self.program,
                 reply: &mut reply,
             },
-            invocation: (program, request),
-            declared: words.0,
-            is_unbound: words.0.is_empty() && !self.session.executing,
-            first,
-            only_reads,
+            invocation: (run.program, run.request),
+            declared: run.keys,
+            is_unbound: run.keys.is_empty() && !self.session.executing,
+            first: run.first,
+            only_reads: run.only_reads,
             // A replica must run whatever its primary has run.
             checks_admission: !self.session.info.primary,
             has_effects: false,
-            reach,
+            reach: run.reach,
             refused: Vec::new(),
             began_us,
             late_us,
@@ -308,13 +321,13 @@ impl Call<'_, '_> {
             memory: ScriptMemory::default(),
         };
         let mut out = Writer::limited(self.reply, self.session.protocol, budget);
-        let ending = interpreter.run(program, words, &mut host, &mut out);
+        let ending = interpreter.run(run.program, run.keys, run.args, &mut host, &mut out);
         let slot = host.reach.slot();
         host.call.worker.effects.reset_targets();
         host.end_busy_replies();
         let has_changed_library = ending.is_some_and(|ending| ending.has_changed_library);
         if has_changed_library {
-            program.record_state();
+            run.program.record_state();
         }
         host.check_completed()?;
         host.call.retain_script_reply();
@@ -323,7 +336,7 @@ impl Call<'_, '_> {
             self.report_kill(start);
         }
         if on_script_thread && base::clock::monotonic_us() < began_us + SPECULATION_US_MAX {
-            program.record_fast_run();
+            run.program.record_fast_run();
         }
         if ending.is_some_and(|ending| ending.has_new_error) {
             self.count_script_error(start);
@@ -382,7 +395,8 @@ impl Call<'_, '_> {
         command: &'static CommandEntry,
         request: Request<'_>,
         ran: Result<Option<Slot>, Halt>,
-        (start, began_us): (usize, u64),
+        start: usize,
+        began_us: u64,
     ) -> Outcome {
         let touched = ran.as_ref().ok().copied().flatten();
         // Inside a transaction, only that can run again.
@@ -422,12 +436,12 @@ impl Call<'_, '_> {
         self.worker.clock_us = began_us;
         let failed = matches!(self.reply.get(start), Some(b'-' | b'!'));
         let reply_bytes = self.reply.len() - start;
-        self.worker.account(self.session, command, request, (failed, reply_bytes));
+        self.worker.account(self.session, command, request, failed, reply_bytes);
         if self.worker.node.telemetry().counts_slots() && is_request {
             let slot = touched.or_else(|| Node::slot_of(command, request));
             let spent = self.worker.clock_us.saturating_sub(began_us);
-            let cost = (spent, request.encoded_bytes());
-            self.worker.note_slot(self.session, slot, cost, reply_bytes);
+
+            self.worker.note_slot(self.session, slot, spent, request.encoded_bytes(), reply_bytes);
         }
         Outcome::Done
     }

@@ -447,7 +447,7 @@ impl Call<'_, '_> {
         let shards = keys().map(|key| KeyLocation::of(key).shard()).collect();
         self.take(shards, || reservations.holds_any_key(keys()));
         let db = Some(self.session.db);
-        let mut linked = self.worker.node.linked_shards(self.locks, db, (command, request));
+        let mut linked = self.worker.node.linked_shards(self.locks, db, command, request);
         if !linked.is_empty() {
             // The reservations prevent changes of the links while the shards are unlocked.
             linked.extend(keys().map(|key| KeyLocation::of(key).shard()));

@@ -142,7 +142,7 @@ impl<'n> Worker<'n> {
         }
         self.clock_us = base::clock::monotonic_us();
         let (command, request) = self.request_of(waiting);
-        self.account(session, command, request, (error.is_some(), 0));
+        self.account(session, command, request, error.is_some(), 0);
     }
 
     /// Returns the command and request of a waiter.

@@ -65,7 +65,8 @@ impl CommitInputs {
     /// Returns the commit offset, given this node's own `durable` offset.
     pub(super) fn commit_offset(&self, durable: Offset) -> Option<Offset> {
         let tenure = self.tenure.as_ref()?;
-        tenure.marker.commit_offset(tenure.start, durable, self.acks(tenure.replid))
+        let (own, term_start) = tenure.start;
+        tenure.marker.commit_offset(own, term_start, durable, self.acks(tenure.replid))
     }
 }
 

@@ -98,7 +98,8 @@ impl Interpreter {
     pub(crate) fn run(
         &mut self,
         program: &ScriptHandle,
-        (keys, args): (&[&[u8]], &[&[u8]]),
+        keys: &[&[u8]],
+        args: &[&[u8]],
         host: &mut dyn Host,
         out: &mut Writer<'_>,
     ) -> Option<Completion> {

@@ -88,9 +88,9 @@ impl LoopState<'_> {
                     }
                     let table = self.node.table();
                     let arguments = &self.arguments;
-                    let from = (slot, connection.session.db);
+                    let db = connection.session.db;
                     let end = connection.parsed;
-                    self.window.push(from, arguments, &connection.input, start, end, table);
+                    self.window.push(slot, db, arguments, &connection.input, start..end, table);
                     let last = self.window.pending.last();
                     connection.parse_held = last
                         .and_then(|pending| pending.prepared.command)
@@ -226,9 +226,9 @@ impl LoopState<'_> {
                 }
                 requests.by_ref().take(last - at).for_each(drop);
             } else {
-                let executed =
+                let (outcome, reply_at) =
                     execute(&mut self.worker, connection, &mut self.pool, batch, pending);
-                self.conclude(batch, at, executed);
+                self.conclude(batch, at, &outcome, reply_at);
             }
             if balance_max.is_some_and(|most| balance() > most) {
                 self.await_write(&batch.pending[batch.pending.len() - requests.len()..]);
@@ -283,7 +283,8 @@ impl LoopState<'_> {
         &mut self,
         batch: &RequestBatch,
         at: usize,
-        (outcome, reply_at): (Outcome, usize),
+        outcome: &Outcome,
+        reply_at: usize,
     ) {
         let slot = batch.pending[at].slot;
         let Some(connection) = self.slots[slot].as_mut() else { return };
@@ -297,7 +298,7 @@ impl LoopState<'_> {
         if matches!(outcome, Outcome::Done) && is_unremarkable(connection) {
             self.mark_dirty(slot);
         } else {
-            self.after(slot, &outcome);
+            self.after(slot, outcome);
         }
         if subscribes && self.mailbox().has_mail() {
             // Messages that the client sent to itself precede its next reply.

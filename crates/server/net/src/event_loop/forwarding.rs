@@ -45,7 +45,9 @@ impl LoopState<'_> {
             Some(command) => forwarder.pipeline(
                 node,
                 client,
-                (command, batch.request(pending, input), pending.prepared.location.slot),
+                command,
+                batch.request(pending, input),
+                pending.prepared.location.slot,
                 may_be_slow,
             ),
             None => (!client.state.is_pipelining()).then_some(false),
@@ -73,7 +75,7 @@ impl LoopState<'_> {
         let (outcome, _) = execute(&mut self.worker, connection, &mut self.pool, batch, pending);
         self.worker.large_values.is_reply_taken = true;
         swap_buffers(connection);
-        self.conclude(batch, at, (outcome, 0));
+        self.conclude(batch, at, &outcome, 0);
     }
 
     /// Runs any command on this node, and then brings the client's links up to date.
@@ -128,7 +130,7 @@ impl LoopState<'_> {
                 client.state.held_output().extend(output.drain(reply_at.min(output.len())..));
             }
         }
-        self.conclude(batch, at, (outcome, reply_at));
+        self.conclude(batch, at, &outcome, reply_at);
     }
 
     /// Brings the links of a client up to date after its slow command.

@@ -57,7 +57,7 @@ impl LoopState<'_> {
             // The last request may be parked.
             self.mark_dirty(batch.pending[at].slot);
         }
-        self.conclude(batch, last, (outcome, reply_at));
+        self.conclude(batch, last, &outcome, reply_at);
         last
     }
 

@@ -169,7 +169,8 @@ impl Forwarder {
         &mut self,
         node: &Node,
         client: &mut Client<'_>,
-        (address, kind): (&HostPort, LinkKind),
+        address: &HostPort,
+        kind: LinkKind,
     ) -> Result<usize, LinkError> {
         let profile = Arc::clone(client.state.profile(node, client.session, self.epoch));
         let is_like = |link: &Link| link.kind == kind && link.address == *address;
@@ -189,7 +190,7 @@ impl Forwarder {
             self.link(*at).is_some_and(|link| is_like(link) && link.profile == profile)
         };
         let pooled = self.pool.get(address).and_then(|pooled| pooled.iter().copied().rfind(fits));
-        let at = pooled.map_or_else(|| self.open(node, (address, kind), &profile), Ok)?;
+        let at = pooled.map_or_else(|| self.open(node, address, kind, &profile), Ok)?;
         if !kind.is_shared()
             && let Some(mut link) = self.links[at].take()
         {
@@ -204,10 +205,11 @@ impl Forwarder {
     fn open(
         &mut self,
         node: &Node,
-        to: (&HostPort, LinkKind),
+        address: &HostPort,
+        kind: LinkKind,
         profile: &Arc<Profile>,
     ) -> Result<usize, LinkError> {
-        let link = Box::new(Link::open(node, to, profile, self.now)?);
+        let link = Box::new(Link::open(node, address, kind, profile, self.now)?);
         let at = self.free.pop().unwrap_or_else(|| {
             self.links.push(None);
             self.links.len() - 1

@@ -95,7 +95,8 @@ impl Link {
     /// Starts connecting.
     pub(super) fn open(
         node: &Node,
-        (address, kind): (&HostPort, LinkKind),
+        address: &HostPort,
+        kind: LinkKind,
         profile: &Arc<Profile>,
         now: Millis,
     ) -> Result<Link, LinkError> {

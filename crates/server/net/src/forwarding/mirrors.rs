@@ -134,7 +134,7 @@ impl Forwarder {
         }
         let open = |(member, kind): (&'a Member, LinkKind)| {
             // A failure is repaired later.
-            let at = self.acquire(node, client, (&member.address, kind)).ok()?;
+            let at = self.acquire(node, client, &member.address, kind).ok()?;
             let link = self.links[at].as_deref_mut()?;
             let is_new = !std::mem::replace(&mut link.is_mirroring, true);
             if is_new && kind == LinkKind::Mirror {

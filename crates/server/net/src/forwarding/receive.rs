@@ -45,6 +45,14 @@ enum Failure {
     Rejected(String),
 }
 
+/// The reply of another node to a call.
+struct CallResult<'a> {
+    ticket: Ticket,
+    frame: &'a [u8],
+    /// The error of one of the call's earlier commands.
+    cause: Option<String>,
+}
+
 impl From<LinkError> for Failure {
     fn from(error: LinkError) -> Failure {
         match error {
@@ -168,7 +176,7 @@ impl Forwarder {
         ready: Ready,
     ) {
         let Some(mut link) = self.links.get_mut(at).and_then(Option::take) else { return };
-        let result = self.advance_link(node, connections, (at, &mut link), ready);
+        let result = self.advance_link(node, connections, at, &mut link, ready);
         let has_output = link.stream.unsent() > 0 || link.access().is_none() || ready.writable;
         self.links[at] = Some(link);
         match result {
@@ -182,7 +190,8 @@ impl Forwarder {
         &mut self,
         node: &Node,
         connections: &mut Connections,
-        (at, link): (usize, &mut Link),
+        at: usize,
+        link: &mut Link,
         ready: Ready,
     ) -> Result<(), Failure> {
         if matches!(link.stage, Stage::Connecting) {
@@ -219,7 +228,7 @@ impl Forwarder {
             .measure(&input[used..])
             .map_err(|error| Failure::Rejected(error.to_string()))?
         {
-            self.handle_frame(node, connections, (at, link), &input[used..used + len])?;
+            self.handle_frame(node, connections, at, link, &input[used..used + len])?;
             used += len;
         }
         link.active_at = self.now;
@@ -237,18 +246,25 @@ impl Forwarder {
         &mut self,
         node: &Node,
         connections: &mut Connections,
-        (at, link): (usize, &mut Link),
+        at: usize,
+        link: &mut Link,
         frame: &[u8],
     ) -> Result<(), Failure> {
         if frame.starts_with(b">") {
-            self.handle_push(node, connections, (at, link), frame);
+            self.handle_push(node, connections, at, link, frame);
             return Ok(());
         }
         match link.expected.pop_front() {
             Some(Expected::Result(ticket)) => {
                 let cause = link.cause.take();
                 if let Some(mut client) = client_of(connections, ticket) {
-                    self.handle_result(node, &mut client, (at, link), (ticket, frame, cause));
+                    self.handle_result(
+                        node,
+                        &mut client,
+                        at,
+                        link,
+                        CallResult { ticket, frame, cause },
+                    );
                     self.touch(client.slot, client.state);
                 }
             }
@@ -318,19 +334,21 @@ impl Forwarder {
         Ok(())
     }
 
-    /// Completes or refuses a call. `cause` is the error of one of its earlier commands.
+    /// Completes or refuses a call.
     #[inline]
     fn handle_result(
         &self,
         node: &Node,
         client: &mut Client<'_>,
-        (at, link): (usize, &mut Link),
-        (ticket, frame, cause): (Ticket, &[u8], Option<String>),
+        at: usize,
+        link: &mut Link,
+        result: CallResult<'_>,
     ) {
+        let CallResult { ticket, frame, cause } = result;
         let is_preparation = cause.is_some();
         let error = cause.or_else(|| error_in(frame));
         if let Some(error) = &error
-            && self.handle_error(node, client, link, (ticket.call, error, is_preparation))
+            && self.handle_error(node, client, link, ticket.call, error, is_preparation)
         {
             return;
         }
@@ -367,7 +385,9 @@ impl Forwarder {
         node: &Node,
         client: &mut Client<'_>,
         link: &mut Link,
-        (index, error, is_preparation): (usize, &str, bool),
+        index: usize,
+        error: &str,
+        is_preparation: bool,
     ) -> bool {
         let window = &mut client.state.window;
         let route = &window.calls[index].route;
@@ -404,7 +424,8 @@ impl Forwarder {
                 index,
                 Redirection { address, asks },
                 &last,
-                (self.now, node.retry_timeout(&client.session.info)),
+                self.now,
+                node.retry_timeout(&client.session.info),
             );
         } else if is_denied
             && route.needs.client_login
@@ -455,7 +476,8 @@ impl Forwarder {
         &mut self,
         node: &Node,
         connections: &mut Connections,
-        (at, link): (usize, &Link),
+        at: usize,
+        link: &Link,
         frame: &[u8],
     ) {
         let Some(client) = link.owner.and_then(|slot| client_at(connections, slot)) else { return };

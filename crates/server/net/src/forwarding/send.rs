@@ -58,7 +58,9 @@ impl Forwarder {
         &mut self,
         node: &Node,
         client: &mut Client<'_>,
-        (command, request, first): (&CommandEntry, Request<'_>, Slot),
+        command: &CommandEntry,
+        request: Request<'_>,
+        first: Slot,
         may_be_slow: bool,
     ) -> Option<bool> {
         let is_idle = client.state.window.is_idle();
@@ -73,7 +75,9 @@ impl Forwarder {
         let pipeline = Pipeline { written: state.window.written, avoids_event_loop };
         let route = match node.pipelining(
             client.session,
-            (command, request, first),
+            command,
+            request,
+            first,
             &self.routes,
             pipeline,
         ) {
@@ -97,11 +101,7 @@ impl Forwarder {
             }
         }
         let start = client.state.window.requests.len();
-        node.encode_pipelined(
-            client.session,
-            (command, request),
-            &mut client.state.window.requests,
-        );
+        node.encode_pipelined(client.session, command, request, &mut client.state.window.requests);
         self.add_call(node, client, route, start);
         Some(true)
     }
@@ -184,7 +184,8 @@ impl Forwarder {
                     index,
                     Redirection::default(),
                     error,
-                    (self.now, node.retry_timeout(&client.session.info)),
+                    self.now,
+                    node.retry_timeout(&client.session.info),
                 );
             }
             // The link is opened again periodically, and its node publishes nothing that it could deliver meanwhile.
@@ -263,7 +264,7 @@ impl Forwarder {
             kind = LinkKind::Private;
         }
         let mut acquire = |forwarder: &mut Forwarder, kind| {
-            let acquired = forwarder.acquire(node, client, (&address, kind));
+            let acquired = forwarder.acquire(node, client, &address, kind);
             acquired.map_err(|error| {
                 NoLink::Failed(Reply::link_failure(&address, &error.to_string(), false))
             })

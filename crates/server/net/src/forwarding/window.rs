@@ -206,7 +206,8 @@ impl Window {
         index: usize,
         to: Redirection,
         error: &Reply,
-        (now, timeout): (Millis, Millis),
+        now: Millis,
+        timeout: Millis,
     ) {
         let elapsed = now.since(*self.failing_since.get_or_insert(now));
         if elapsed >= timeout {

@@ -35,7 +35,7 @@ pub(super) fn writes(key: &mut StoredKey<'_>, len: usize, edits: &[ListEdit]) ->
     for edit in edits {
         let before = len(key);
         match *edit {
-            ListEdit::Push(end, count) => push(key, (end, count), key.stamp(), &mut writes),
+            ListEdit::Push(end, count) => push(key, end, count, key.stamp(), &mut writes),
             ListEdit::Pop(End::Left, count) => remove(key, 0..count.min(before), &mut writes),
             ListEdit::Pop(End::Right, count) => {
                 remove(key, before.saturating_sub(count)..before, &mut writes);
@@ -59,7 +59,7 @@ pub(super) fn writes(key: &mut StoredKey<'_>, len: usize, edits: &[ListEdit]) ->
     (len(key) == key.view::<List>().map_or(0, ListRef::len)).then_some(writes)
 }
 
-fn push(key: &mut StoredKey<'_>, (end, count): (End, usize), stamp: Stamp, writes: &mut Writes) {
+fn push(key: &mut StoredKey<'_>, end: End, count: usize, stamp: Stamp, writes: &mut Writes) {
     let len = key.positions().map_or(0, ListRef::len);
     let get = |index: usize| key.positions()?.get(index);
     let (index, new) = if end == End::Right {

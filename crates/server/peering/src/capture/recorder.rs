@@ -46,7 +46,7 @@ pub(super) fn replacement(key: &mut StoredKey<'_>, deletes: bool) -> Writes {
 
 /// Records the removal of expired or evicted data. Each starts with a request, which a region with a later expiry answers.
 pub(crate) fn record_removal(keys: &mut LockedKeys<'_>, removal: &Removal) {
-    keys.with_key((removal.db, &removal.key), |key| {
+    keys.with_key(removal.db, &removal.key, |key| {
         let Some((kind, members)) = &removal.members else {
             drop_positions(key);
             let request = (Tag::Expiry.name(), Write::Request);
@@ -88,7 +88,7 @@ fn flush_shard(keys: &mut LockedKeys<'_>, index: u16, db: DbId) -> Option<()> {
     // Any key of the shard can carry the operations to the replicas.
     let carrier = names(db).next()?;
     for name in names(db.records()).chain(names(db.positions())).collect::<Vec<_>>() {
-        keys.with_key((db, &name), |key| {
+        keys.with_key(db, &name, |key| {
             drop_positions(key);
             if !key.has_element_records() {
                 key.clear_records();
@@ -99,7 +99,7 @@ fn flush_shard(keys: &mut LockedKeys<'_>, index: u16, db: DbId) -> Option<()> {
         });
     }
     let own = (index..SLOT_COUNT).step_by(SHARD_COUNT.into()).filter(|slot| slots.is_served(*slot));
-    keys.with_key((db, &carrier), |key| key.originate_flush(own))
+    keys.with_key(db, &carrier, |key| key.originate_flush(own))
 }
 
 fn drop_positions(key: &mut StoredKey<'_>) {

@@ -106,7 +106,7 @@ impl Peers {
             config
                 .addresses
                 .iter()
-                .for_each(|address| self.add(node, service, (index, address), true));
+                .for_each(|address| self.add(node, service, index, address, true));
             self.peers.push(Peer {
                 config,
                 name,
@@ -122,7 +122,8 @@ impl Peers {
         &mut self,
         node: &Arc<Node>,
         service: &Arc<Service>,
-        (peer, address): (usize, &HostPort),
+        peer: usize,
+        address: &HostPort,
         is_configured: bool,
     ) {
         let is_known =
@@ -197,7 +198,7 @@ impl Peers {
             }
             LinkEvent::Failed(cause) => {
                 remote.offer_at = Millis(0);
-                remote.end_session(site, (explain(&cause), false));
+                remote.end_session(site, explain(&cause), false);
                 remote.connection = None;
                 remote.awaited.clear();
             }
@@ -205,7 +206,7 @@ impl Peers {
                 remote.last_reply = Some(clock::monotonic());
                 match (remote.awaited.pop_front(), reply.as_error(), site) {
                     (Some(Awaited::Welcome(session)), _, site) => {
-                        self.welcomed(sending, site, (id, session), &reply);
+                        self.welcomed(sending, site, id, session, &reply);
                     }
                     (Some(Awaited::Primaries), None, _) => {
                         let welcome = Welcome::decode(reply.as_bytes().unwrap_or_default());
@@ -217,7 +218,7 @@ impl Peers {
                     (Some(Awaited::Acknowledgment(session)), Some(text), site)
                         if remote.session == Some(session) =>
                     {
-                        remote.end_session(site, (explain(&text), true));
+                        remote.end_session(site, explain(&text), true);
                     }
                     _ => {}
                 }
@@ -231,7 +232,8 @@ impl Peers {
         &mut self,
         sending: &Sending<'_>,
         site: Option<&mut Site>,
-        (id, session): (u64, u64),
+        id: u64,
+        session: u64,
         reply: &Value,
     ) {
         let Some(remote) = self.remotes.get_mut(&id) else { return };
@@ -247,7 +249,7 @@ impl Peers {
             let cause = reply
                 .as_error()
                 .map_or_else(|| "the reply is malformed".to_owned(), |text| explain(&text));
-            return remote.end_session(site, (cause, false));
+            return remote.end_session(site, cause, false);
         };
         let peer = &mut self.peers[index];
         if peer.config.name.is_none() && welcome.name != sending.identity.name {
@@ -272,7 +274,7 @@ impl Peers {
                 remote.error = None;
             }
             (Some(_), _) => remote.session = None,
-            (None, site) => remote.end_session(site, (welcome.refusal, welcome.is_expected)),
+            (None, site) => remote.end_session(site, welcome.refusal, welcome.is_expected),
         }
         self.discover(sending, id, &welcome.primaries);
     }
@@ -290,7 +292,7 @@ impl Peers {
             // A cluster can leave out the host, which is then that of the replying node.
             let text = if text.starts_with(':') { format!("{host}{text}") } else { text.clone() };
             if let Some(hint) = RegionPeer::parse(text.as_bytes()) {
-                self.add(sending.node, sending.service, (peer, &hint.addresses[0]), false);
+                self.add(sending.node, sending.service, peer, &hint.addresses[0], false);
             }
         }
     }
@@ -463,11 +465,11 @@ impl Peers {
 }
 
 impl Remote {
-    fn end_session(&mut self, site: Option<&mut Site>, error: (String, bool)) {
+    fn end_session(&mut self, site: Option<&mut Site>, cause: String, is_expected: bool) {
         if let Some((session, site)) = self.session.take().zip(site) {
             site.close(session);
         }
-        self.error = Some(error);
+        self.error = Some((cause, is_expected));
         self.offer_at = self.offer_at.min(clock::monotonic() + OFFER_INTERVAL);
     }
 }

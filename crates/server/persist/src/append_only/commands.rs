@@ -5,9 +5,9 @@
 //! LOAD. Member expiry uses the `KeyDB` command PEXPIREMEMBERAT. No command can express module auxiliary data, so a
 //! rewrite that has any writes a snapshot instead.
 
-use aof::{Annotation, Appender};
+use aof::{Annotation, Appender, StreamPosition};
 use base::disk::Disk;
-use base::{Millis, Offset, RunId, double};
+use base::{Millis, double};
 use engine::data::image::{self, Limits};
 use engine::keys::{Text, kind_of, view};
 use keyspace::Entry;
@@ -35,7 +35,8 @@ pub(super) fn transcribe(
     to: &Path,
     timestamp_s: Option<u64>,
     incremental_sync: bool,
-    (stream_db, place): (u32, (RunId, Offset)),
+    stream_db: u32,
+    place: StreamPosition,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let input = BufReader::with_capacity(PIECE_BYTES, disk.read(from)?);
     let mut loader = Loader::new(input).keep_modules(true);

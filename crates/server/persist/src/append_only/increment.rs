@@ -7,7 +7,7 @@
 use super::handle::Handle;
 use super::offsets::FileOffsets;
 use crate::snapshot::SnapshotPoint;
-use aof::{Annotation, AppendError, Appender, ConcurrentSync};
+use aof::{Annotation, AppendError, Appender, ConcurrentSync, StreamPosition};
 use base::{Millis, Offset, RunId};
 use engine::Node;
 use oplog::Reader;
@@ -155,14 +155,16 @@ impl OpenIncrement {
                 && (self.listing == Listing::Pending || node.settings().lossless.get())
             {
                 // The position shows at startup whether the previous file is complete.
-                self.appender.begin((replid, position)).map_err(FillError::Disk)?;
+                self.appender
+                    .begin(StreamPosition::new(replid, position))
+                    .map_err(FillError::Disk)?;
             }
             self.record_position(replid, position).map_err(FillError::Disk)?;
             self.is_fresh = false;
             if self.has_diverged
                 || self.appender.needs_checksum_before(target - position + TIME_BYTES_MAX)
             {
-                self.seal((replid, position)).map_err(FillError::Disk)?;
+                self.seal(StreamPosition::new(replid, position)).map_err(FillError::Disk)?;
             }
             self.target = target;
             self.add_timestamp(node);
@@ -186,11 +188,12 @@ impl OpenIncrement {
     pub(super) fn seal_for(&mut self, next: IncrementStart) -> bool {
         let Some(replid) = self.recorded_replid else { return false };
         // A full disk rejects the checksum. If that leaves the file unusable, its sync fails.
-        self.seal((replid, self.target)).is_ok() && next.recorded_replid == Some(replid)
+        self.seal(StreamPosition::new(replid, self.target)).is_ok()
+            && next.recorded_replid == Some(replid)
     }
 
     /// Ensures that the file ends with a checksum and the replication position `place`.
-    fn seal(&mut self, place: (RunId, Offset)) -> Result<(), AppendError> {
+    fn seal(&mut self, place: StreamPosition) -> Result<(), AppendError> {
         if self.has_diverged {
             // The log can have advanced by commands that the file omits.
             self.appender.record_place(place)?;
@@ -232,9 +235,9 @@ impl OpenIncrement {
             self.select = None;
         }
         if let Some(recorded_replid) = self.recorded_replid {
-            self.appender.seal((recorded_replid, position))?;
+            self.appender.seal(StreamPosition::new(recorded_replid, position))?;
         }
-        self.appender.begin((replid, position))?;
+        self.appender.begin(StreamPosition::new(replid, position))?;
         self.recorded_replid = Some(replid);
         Ok(())
     }
@@ -245,7 +248,7 @@ impl OpenIncrement {
         if let Some(recorded_replid) = self.recorded_replid
             && self.is_listed()
             && self.offsets.synced() == self.target
-            && self.appender.begin((recorded_replid, self.target)).is_ok()
+            && self.appender.begin(StreamPosition::new(recorded_replid, self.target)).is_ok()
         {
             let _ = self.appender.sync();
         }
@@ -298,7 +301,7 @@ impl OpenIncrement {
         {
             self.checksummed_at = now;
             // A full disk rejects the checksum, but the data can still be synced.
-            match self.seal((recorded_replid, self.target)) {
+            match self.seal(StreamPosition::new(recorded_replid, self.target)) {
                 Ok(()) | Err(AppendError::Refused(_)) => {}
                 Err(AppendError::Suspect(error)) => return Err(error),
             }

@@ -8,7 +8,7 @@ use super::writer::AofTail;
 use crate::snapshot::{Dataset, Delay, LoadOptions, Rest, read_dataset};
 use aof::{
     Corruption, Directory, DirectoryError, FileKind, Manifest, ManifestEntry, Record, Records,
-    ScanResult,
+    ScanResult, StreamPosition,
 };
 use base::{Offset, RunId};
 use engine::Node;
@@ -33,7 +33,7 @@ pub struct ScannedAof {
     /// The scan results in manifest order, with `None` for files in RDB format.
     surveys: Vec<Option<ScanResult>>,
     /// The replication ID and offset at the end of the AOF, if it records them.
-    pub place: Option<(RunId, Offset)>,
+    pub place: Option<StreamPosition>,
     /// All replication IDs that occur in the AOF.
     pub histories: Vec<RunId>,
     /// The total size of the files in bytes.
@@ -182,8 +182,8 @@ fn scan(
         let mut input = open(directory, piece)?;
         if starts_with_snapshot(&mut input, piece)? {
             let (fields, has_keys) = rdb::Fields::of_head(input);
-            place = fields.replication().map(|at| (at.id, at.offset));
-            histories.extend(place.map(|(replid, _)| replid));
+            place = fields.replication().map(|at| StreamPosition::new(at.id, at.offset));
+            histories.extend(place.map(|place| place.replid));
             has_data |= has_keys;
             let from_s = fields.created.map_or(at, |created| created.0 / 1000);
             earliest = earliest.max(Some((from_s, piece.name.clone())));
@@ -242,8 +242,11 @@ pub fn find_prefix(directory: &Directory, end: Offset) -> Result<Option<ScannedA
     for (index, (piece, survey)) in found.manifest.pieces().zip(&mut found.surveys).enumerate() {
         let input = open(directory, piece)?;
         let Some(survey) = survey else {
-            before = rdb::Fields::of_head(input).0.replication().map(|at| (at.id, at.offset));
-            count = before.filter(|(_, offset)| *offset == end).map(|_| index + 1);
+            before = rdb::Fields::of_head(input)
+                .0
+                .replication()
+                .map(|at| StreamPosition::new(at.id, at.offset));
+            count = before.filter(|place| place.offset == end).map(|_| index + 1);
             if count.is_some() {
                 break;
             }
@@ -484,7 +487,9 @@ impl<'n> AofLoader<'n> {
         };
         self.worker.leave();
         self.read += records.offset() - begin;
-        self.dataset.history = records.place(self.dataset.history);
+        let before =
+            self.dataset.history.map(|(replid, offset)| StreamPosition::new(replid, offset));
+        self.dataset.history = records.place(before).map(|place| (place.replid, place.offset));
         // Discard an incomplete transaction.
         self.session.queue = None;
         if has_requests {

@@ -5,6 +5,7 @@ use super::commands;
 use super::handle::{Handle, Request};
 use crate::snapshot::{self, SnapshotPoint};
 use aof::Directory;
+use aof::StreamPosition;
 use base::thread::{self, OnPanic};
 use engine::Node;
 use std::io;
@@ -64,7 +65,8 @@ fn write(
         return Err(error.into());
     }
     let snapshot = directory.file(&format!("temp-rewriteaof-bg-{number}.aof"));
-    let end = (point.stream_db(), (point.replid, point.offset));
+    let stream_db = point.stream_db();
+    let end = StreamPosition::new(point.replid, point.offset);
     let incremental_sync = node.settings().aof_rewrite_incremental_fsync.get();
     let options = rdb::Options { incremental_sync, ..snapshot::options(node.settings(), &point) };
     let mut point = Some(point);
@@ -91,6 +93,7 @@ fn write(
                 &requests,
                 timestamp_s,
                 incremental_sync,
+                stream_db,
                 end,
             );
             // The snapshot is no longer needed, whether or not the conversion succeeded.

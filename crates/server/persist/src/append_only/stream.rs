@@ -3,7 +3,7 @@
 //! Each checksum line records a replication position. The requests between two of them are returned only if their length
 //! equals the distance of the positions, so the end of the AOF and parts that differ from the stream are omitted.
 
-use aof::{Annotation, Corruption, Directory, DirectoryError, Record, Records};
+use aof::{Annotation, Corruption, Directory, DirectoryError, Record, Records, StreamPosition};
 use base::{Offset, RunId};
 use std::collections::VecDeque;
 use std::io::{BufReader, Read};
@@ -71,7 +71,7 @@ impl StreamReader {
                     self.range.take_if(|range| range.bytes.len() > RANGE_BYTES_MAX);
                 }
                 Ok(Some(Record::Annotation(Annotation::Checksum(checksum)))) => {
-                    let (replid, end) = checksum.place;
+                    let StreamPosition { replid, offset: end } = checksum.place;
                     let len_min = std::mem::take(&mut len_min);
                     let next = StreamRange { replid, start: end, bytes: Vec::new() };
                     let Some(mut range) = self.range.replace(next) else { continue };
@@ -117,7 +117,7 @@ mod tests {
             ([ping, ""], 165),
         ] {
             file.write(parts.concat().as_bytes()).unwrap();
-            file.seal((RunId::zero(), Offset(end))).unwrap();
+            file.seal(StreamPosition::new(RunId::zero(), Offset(end))).unwrap();
         }
         file.write([ping, "*1"].concat().as_bytes()).unwrap();
         let mut reader = StreamReader::open(&directory).unwrap();

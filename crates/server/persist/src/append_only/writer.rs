@@ -19,7 +19,9 @@ use super::increment::{FillError, IncrementStart, OpenIncrement, PIECE_BYTES_MAX
 
 use super::{StartError, WriterError, await_rewrite, directory, rewrite};
 use crate::inventory;
-use aof::{AppendError, Appender, Directory, DirectoryError, Manifest, ManifestEntry};
+use aof::{
+    AppendError, Appender, Directory, DirectoryError, Manifest, ManifestEntry, StreamPosition,
+};
 use base::thread::OnPanic;
 use base::{Millis, Offset};
 use conf::AppendFsync;
@@ -221,7 +223,7 @@ impl Writer {
         let (appender, start) = if let (Some(length), Some(name)) = (tail.length, last) {
             let path = self.directory.file(&name);
             let replid = self.node.role().replication().state().history().replid;
-            let place = (replid, reader.position());
+            let place = StreamPosition::new(replid, reader.position());
             let opened = Appender::reopen(self.directory.disk(), &path, length, place);
             let failed = |source| DirectoryError::Disk { action: "Cannot open", path, source };
             (

@@ -143,7 +143,8 @@ impl SharedRecord {
             Value::Stream(blocks, rest) => {
                 encoder.begin_stream(&mut out, &self.key, blocks.len(), rest, &self.attributes);
                 for (id, block) in blocks {
-                    encoder.push_block(&mut out, (id.ms, id.seq), &block.to_listpack());
+                    let id = rdb::StreamId { ms: id.ms, seq: id.seq };
+                    encoder.push_block(&mut out, id, &block.to_listpack());
                     flush_from(&mut out, PART_BYTES)?;
                 }
                 encoder.end_stream(&mut out, rest);

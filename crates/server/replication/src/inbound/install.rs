@@ -82,7 +82,8 @@ impl Inbound<'_> {
 
     pub(super) fn replace(&mut self, exclusive: Exclusive<'_>, dataset: Dataset, source: Source) {
         let stream_db = dataset.stream_db;
-        let old = history::replace(self.node, &exclusive, source.primary, dataset, source.position);
+        let (replid, offset) = source.position;
+        let old = history::replace(self.node, &exclusive, source.primary, dataset, replid, offset);
         if self.machine.has_asynchronous_primary() {
             self.node.detach_non_voter(&exclusive);
         }

@@ -58,7 +58,8 @@ impl Outbound<'_> {
         now: Millis,
         id: SnapshotScanId,
         replicas: &[ReplicaId],
-        (format, kind): (Format, SnapshotKind),
+        format: Format,
+        kind: SnapshotKind,
     ) {
         let dialect = match kind.dialect {
             Dialect::Redis => rdb::Dialect::Redis,
@@ -128,7 +129,7 @@ impl Outbound<'_> {
         let body = move || {
             shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let send = || match (cut, mark, file) {
-                (Some(cut), Some(mark), _) => stream(&shared.node, (cut, content), fanout, mark),
+                (Some(cut), Some(mark), _) => stream(&shared.node, cut, content, fanout, mark),
                 (_, _, Some(file)) => copy(file, fanout),
                 _ => Err(io::Error::other("there is no snapshot to send")),
             };
@@ -159,7 +160,7 @@ impl Outbound<'_> {
         let body = move || {
             shared.node.place_saver(&shared.node.settings().bgsave_cpulist);
             let Some(cut) = cut else { return };
-            let written = catch(&scan, || write_to_file(&shared.node, (cut, content)));
+            let written = catch(&scan, || write_to_file(&shared.node, cut, content));
             let message = match written.unwrap_or_else(panicked) {
                 Ok((file, length)) => Message::Written(id, file, length),
                 Err(error) => Message::SnapshotFailed(id, error.to_string()),
@@ -178,7 +179,7 @@ fn panicked<T>() -> io::Result<T> {
 }
 
 /// Runs the snapshot scan and writes the result to `out`.
-fn write<W: Write>(node: &Node, (cut, content): (SnapshotPoint, Content), out: W) -> io::Result<W> {
+fn write<W: Write>(node: &Node, cut: SnapshotPoint, content: Content, out: W) -> io::Result<W> {
     let writer = rdb::Writer::begin(out, persist::snapshot::options(node.settings(), &cut));
     match writer {
         Ok(mut writer) => {
@@ -198,15 +199,16 @@ fn write<W: Write>(node: &Node, (cut, content): (SnapshotPoint, Content), out: W
 
 fn stream(
     node: &Node,
-    cut: (SnapshotPoint, Content),
+    cut: SnapshotPoint,
+    content: Content,
     mut fanout: Fanout,
     mark: RunId,
 ) -> io::Result<()> {
     if let Err(error) = fanout.begin() {
-        cut.0.discard(node);
+        cut.discard(node);
         return Err(error);
     }
-    let out = write(node, cut, BufWriter::with_capacity(PIECE_BYTES, fanout))?;
+    let out = write(node, cut, content, BufWriter::with_capacity(PIECE_BYTES, fanout))?;
     let mut fanout = out.into_inner().map_err(io::IntoInnerError::into_error)?;
     fanout.write_all(mark.as_str().as_bytes())?;
     fanout.finish();
@@ -215,17 +217,18 @@ fn stream(
 
 fn write_to_file(
     node: &Node,
-    cut: (SnapshotPoint, Content),
+    cut: SnapshotPoint,
+    content: Content,
 ) -> io::Result<(Box<dyn Scratch>, u64)> {
     let file = match node.persistence().disk().scratch(&PathBuf::from(node.settings().dir.string()))
     {
         Ok(file) => file,
         Err(error) => {
-            cut.0.discard(node);
+            cut.discard(node);
             return Err(error);
         }
     };
-    let out = write(node, cut, BufWriter::with_capacity(PIECE_BYTES, file))?;
+    let out = write(node, cut, content, BufWriter::with_capacity(PIECE_BYTES, file))?;
     let mut file = out.into_inner().map_err(io::IntoInnerError::into_error)?;
     let length = file.stream_position()?;
     file.rewind()?;

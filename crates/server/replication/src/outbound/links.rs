@@ -108,9 +108,9 @@ impl Replicas {
         if node.role().replication().state().history() != links.announced {
             return SendResult::HistoryChanged;
         }
-        let limits = limits(node);
-        links.spill(node, now, limits);
-        links.send(node, now, limits, &mut ended);
+        let (hard, limits) = limits(node);
+        links.spill(node, now, hard, limits);
+        links.send(node, now, hard, limits, &mut ended);
         links.publish(node, &ended);
         SendResult::Sent(ended)
     }
@@ -169,7 +169,7 @@ impl Links {
     }
 
     /// Spills the stream of lagging replicas to disk, unless writes are throttled for them.
-    fn spill(&mut self, node: &Node, now: Millis, (hard, limits): (u64, ClassLimit)) {
+    fn spill(&mut self, node: &Node, now: Millis, hard: u64, limits: ClassLimit) {
         let begins_at = spill::begins_at(spill_bytes(node), hard, &limits, node.buffer_bytes_max())
             .unwrap_or(u64::MAX);
         let throttles = node.settings().repl_throttle_writes.get();
@@ -194,7 +194,8 @@ impl Links {
         &mut self,
         node: &Node,
         now: Millis,
-        (hard, limits): (u64, ClassLimit),
+        hard: u64,
+        limits: ClassLimit,
         ended: &mut Vec<(u64, bool)>,
     ) {
         let throttles = node.settings().repl_throttle_writes.get();

@@ -78,7 +78,8 @@ impl Console {
     fn permits(
         &self,
         request: &Request,
-        (arguments, db): (&[&[u8]], u32),
+        arguments: &[&[u8]],
+        db: u32,
         check: impl Fn(&User, engine::connections::acl_request::AclRequest<'_>) -> bool,
     ) -> bool {
         let name =
@@ -94,7 +95,7 @@ impl Console {
     /// Returns the options of the state that a request selects and its user may see.
     pub(super) fn state_options(&self, request: &Request) -> live::StateOptions {
         let reads = acl::Access { reads: true, writes: false };
-        let reads_all = self.permits(request, (&[b"slowlog", b"get"], 0), |user, command| {
+        let reads_all = self.permits(request, &[b"slowlog", b"get"], 0, |user, command| {
             user.may_access_all_keys(command, reads)
         });
         let charts = live::ChartOptions::parse(|name| request.parameter(&[name]));
@@ -121,9 +122,7 @@ impl Console {
             |name| browser::unhex(parameter(name).unwrap_or_default()).ok_or_else(|| invalid(name));
         let db = parameter("db").map_or(Ok(0), str::parse).map_err(|_| invalid("db"))?;
         let is_visible = |key: &[u8]| {
-            self.permits(request, (&[b"type", key], db), |user, command| {
-                user.check(command).is_ok()
-            })
+            self.permits(request, &[b"type", key], db, |user, command| user.check(command).is_ok())
         };
         let key =
             || Some(bytes("key")?).filter(|key| is_visible(key)).ok_or(PageError::ForbiddenKey);

@@ -145,7 +145,7 @@ impl StartupData {
         };
         let spares_snapshot = match snapshot.and_then(|snapshot| snapshot.head().history) {
             Some((replid, offset)) if file.histories.contains(&replid) => {
-                file.place.is_some_and(|(_, end)| offset > end)
+                file.place.is_some_and(|end| offset > end.offset)
             }
             // The snapshot may have been saved while the append-only file was disabled.
             Some(_) => restored::is_saved_since(settings, &directory).map_err(DataError::Origin)?,
@@ -166,7 +166,7 @@ impl StartupData {
             StartupData::Nothing => DatasetHeader::default(),
             StartupData::Snapshot { head, .. } => head.clone(),
             StartupData::AppendOnly { file, until, .. } => DatasetHeader {
-                history: file.place,
+                history: file.place.map(|place| (place.replid, place.offset)),
                 has_keys: file.has_data,
                 // With `--restore-to`, later data is discarded on purpose.
                 is_restored: until.is_some(),

@@ -49,20 +49,21 @@ impl EmbeddedSentinel {
             }
             own => (String::new(), own),
         };
-        connect(address, self.encryption.as_ref(), (&user, &password))
+        connect(address, self.encryption.as_ref(), &user, &password)
     }
 }
 
 /// Sends queries until this node's role is determined. `head` is the metadata of its data, and `group` is its
-/// replication group with that group's latest epoch.
+/// replication group, whose latest epoch is `epoch`.
 pub(crate) fn ask(
     settings: &Settings,
     embedded: &EmbeddedSentinel,
     head: DatasetHeader,
-    group: (RunId, u64),
+    group: RunId,
+    epoch: u64,
 ) -> Verdict {
     let configured = settings.replicaof.get().as_deref().cloned();
-    let mut start = Start::new(head, group, configured);
+    let mut start = Start::new(head, group, epoch, configured);
     loop {
         let now = base::clock::monotonic();
         match start.next(now) {
@@ -84,7 +85,7 @@ pub(crate) fn ask(
 
 fn answer(settings: &Settings, embedded: &EmbeddedSentinel, question: &Query) -> Option<Reply> {
     let connect = |address: &HostPort, user: &str, password: &str| {
-        connect(address, embedded.encryption.as_ref(), (user, password))
+        connect(address, embedded.encryption.as_ref(), user, password)
     };
     let mut client = match &question.to {
         Peer::OwnSentinel => embedded.connect(),
@@ -114,7 +115,8 @@ pub(super) fn reachable(address: SocketAddr) -> HostPort {
 fn connect(
     address: &HostPort,
     encryption: Option<&Connector>,
-    (user, password): (&str, &str),
+    user: &str,
+    password: &str,
 ) -> Option<Client> {
     let target = client::Address::Tcp(address.clone());
     let encryption = encryption.map(|connector| (connector, None));
@@ -157,7 +159,7 @@ mod tests {
             settings: Arc::default(),
             encryption: None,
         };
-        let verdict = ask(&settings, &embedded, DatasetHeader::default(), (RunId::zero(), 0));
+        let verdict = ask(&settings, &embedded, DatasetHeader::default(), RunId::zero(), 0);
         handle.stop();
         verdict
     }

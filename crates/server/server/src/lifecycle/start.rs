@@ -130,7 +130,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
         replica_role(&node, verdict, cluster.as_ref())
             .map_or(Ok(()), |role| last_primary::check_restore(settings, &role))?;
     }
-    load_and_activate(&mut running, ready, found, identity, primary, (cluster, vote))?;
+    load_and_activate(&mut running, ready, found, identity, primary, cluster, vote)?;
     last_primary::clear(settings);
     at_rest::convert_files(&node, &encrypted);
     running.key_monitor = KeyMonitor::start(&node, encrypted)?;
@@ -237,7 +237,7 @@ fn ask_sentinels(
     let embedded = sentinel_mode::embedded(&ready.settings, sentinel, tls);
     let found = StartupData::inspect(&ready.settings, disk, &ready.start)?;
     let verdict =
-        guard::ask(&ready.settings, &embedded, found.head(), (identity.group, identity.epoch));
+        guard::ask(&ready.settings, &embedded, found.head(), identity.group, identity.epoch);
     Ok((Some(found), verdict))
 }
 
@@ -298,7 +298,8 @@ fn load_and_activate(
     found: StartupData,
     mut identity: Identity,
     primary: Option<HostPort>,
-    (cluster, vote): (Option<cluster::StartupResources>, lossless::StartupState),
+    cluster: Option<cluster::StartupResources>,
+    vote: lossless::StartupState,
 ) -> Result<(), StartError> {
     let node = &running.node;
     let region_file = identity.path().unwrap_or("./redoubt.id".as_ref()).with_extension("region");

@@ -70,7 +70,8 @@ impl WatermarkFile {
     /// Records a vote file that is durable.
     pub(super) fn record_vote(&self, file: &VoteFile) {
         if let VoteFile::Voter(vote) = file {
-            self.write(Ballot::of(vote).line());
+            let (at, line) = Ballot::of(vote).line();
+            self.write(at, &line);
         }
     }
 
@@ -90,7 +91,8 @@ impl WatermarkFile {
         let commit = if is_current && status.commit > Offset(0) { status.commit } else { earlier };
         let synced = *log.insert(SyncedLog { id, position, commit: commit.min(end) });
         drop(log);
-        self.write(synced.line());
+        let (at, line) = synced.line();
+        self.write(at, &line);
     }
 
     /// Preserves the append-only file if the later term of `marker` has started before the end of its committed writes.
@@ -117,7 +119,7 @@ impl WatermarkFile {
         Ok(())
     }
 
-    fn write(&self, (at, line): (u64, String)) {
+    fn write(&self, at: u64, line: &str) {
         let file = File::options().write(true).create(true).truncate(false).open(&self.path);
         let error = file.and_then(|file| file.write_all_at(line.as_bytes(), at)).err();
         let had_failed = self.has_failed.swap(error.is_some(), Ordering::Relaxed);

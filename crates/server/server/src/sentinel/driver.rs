@@ -114,7 +114,8 @@ impl Driver {
         mut options: Options,
         config: Config,
         state: StateFile,
-        (signal, requests): (Signal, Receiver<SwitchoverRequest>),
+        signal: Signal,
+        requests: Receiver<SwitchoverRequest>,
     ) -> Result<Driver, StartError> {
         let mut listeners = open_listeners(&options)?;
         listeners.append(&mut options.others);

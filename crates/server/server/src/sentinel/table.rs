@@ -40,7 +40,9 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
             .filter(|sub| is_shared(&format!("{}|{}", command.spec.name, sub.spec.name)));
         rows.push(row(&command.spec, subcommands.collect()));
     }
-    rows.push(row(&SENTINEL.spec, ::sentinel::subcommand_summaries().map(subcommand).collect()));
+    let subcommands = ::sentinel::subcommand_summaries()
+        .map(|(name, count, summary)| subcommand(name, count, summary));
+    rows.push(row(&SENTINEL.spec, subcommands.collect()));
     CommandTable::new(&rows, &[])
 });
 
@@ -64,7 +66,9 @@ fn row(spec: &CommandSpec, subcommands: Vec<&'static Command>) -> &'static Comma
 }
 
 fn subcommand(
-    (name, count, summary): (&'static str, RangeInclusive<usize>, String),
+    name: &'static str,
+    count: RangeInclusive<usize>,
+    summary: String,
 ) -> &'static Command {
     let flags = if name == "help" { &[Flag::Loading, Flag::Stale] } else { SENTINEL.spec.flags };
     let mut args = vec![Arg::bytes("arg"); *count.start()];

@@ -426,7 +426,7 @@ impl World {
         match change.value_mut() {
             ValueMut::Boxed(Object::SortedSet(set)) => {
                 let score = f64::from(number) - 500.0;
-                edit_sorted_set(set, Arc::make_mut(members), what, name, (score, at, ranks));
+                edit_sorted_set(set, Arc::make_mut(members), what, name, score, at, ranks);
             }
             ValueMut::Boxed(Object::Text(text)) => {
                 let from = number as usize * 150;
@@ -644,7 +644,9 @@ fn edit_sorted_set(
     members: &mut Members,
     what: u32,
     name: Vec<u8>,
-    (score, at, rank): (f64, Option<Millis>, usize),
+    score: f64,
+    at: Option<Millis>,
+    rank: usize,
 ) {
     match what {
         0..3 => {

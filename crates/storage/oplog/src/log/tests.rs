@@ -111,7 +111,7 @@ fn propagated(keys: &[(&str, bool, bool)]) -> [String; 2] {
     for &(key, file, replicas) in keys {
         let mark = batch.mark(0);
         batch.command(u32::from(key == "b"), &[b"SET", key.as_bytes(), b"v"]);
-        batch.propagate_only_to(mark, (file, replicas), &mut overrides);
+        batch.propagate_only_to(mark, file, replicas, &mut overrides);
     }
     batch.finish(Framing::Transaction);
     log.append_with_overrides(&batch, overrides);
@@ -170,7 +170,7 @@ fn aof_only_commands_are_freed_once_read() {
         let mut overrides = AofOverrides::default();
         let mark = batch.mark(0);
         batch.command(0, &[b"SET", b"k", &[0; 800]]);
-        batch.propagate_only_to(mark, (true, false), &mut overrides);
+        batch.propagate_only_to(mark, true, false, &mut overrides);
         batch.finish(Framing::Transaction);
         log.append_with_overrides(&batch, overrides);
     };

@@ -130,7 +130,7 @@ impl Loader<'_> {
     }
 
     fn id_lengths(&mut self) -> Result<StreamId, LoadError> {
-        Ok((self.source.length()?, self.source.length()?))
+        Ok(StreamId { ms: self.source.length()?, seq: self.source.length()? })
     }
 
     fn time(&mut self) -> Result<Millis, LoadError> {
@@ -142,8 +142,8 @@ impl Loader<'_> {
 /// Decodes a 16-byte stream ID.
 fn id_of(bytes: [u8; 16]) -> StreamId {
     let both = u128::from_be_bytes(bytes);
-    (
-        u64::try_from(both >> 64).unwrap_or(0),
-        u64::try_from(both & u128::from(u64::MAX)).unwrap_or(0),
-    )
+    StreamId {
+        ms: u64::try_from(both >> 64).unwrap_or(0),
+        seq: u64::try_from(both & u128::from(u64::MAX)).unwrap_or(0),
+    }
 }

@@ -104,13 +104,13 @@ impl Encoder {
     }
 }
 
-fn id_bytes((ms, seq): StreamId) -> [u8; 16] {
-    (u128::from(ms) << 64 | u128::from(seq)).to_be_bytes()
+fn id_bytes(id: StreamId) -> [u8; 16] {
+    (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
 }
 
-fn push_id(out: &mut Vec<u8>, (ms, seq): StreamId) {
-    push_length(out, ms);
-    push_length(out, seq);
+fn push_id(out: &mut Vec<u8>, id: StreamId) {
+    push_length(out, id.ms);
+    push_length(out, id.seq);
 }
 
 fn push_time(out: &mut Vec<u8>, Millis(at): Millis) {

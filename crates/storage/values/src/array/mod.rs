@@ -105,7 +105,7 @@ impl Array {
 
     /// Returns the element at `index`. O(log slices).
     pub fn get(&self, index: u64) -> Option<&[u8]> {
-        let (id, offset) = self.locate(index);
+        let Location { slice: id, offset } = self.locate(index);
         self.slices.get(&id)?.get(offset)
     }
 
@@ -118,7 +118,7 @@ impl Array {
         range: RangeInclusive<u64>,
     ) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
         let (low, high) = (self.locate(*range.start()), self.locate(*range.end()));
-        self.slices.range(low.0..=high.0).flat_map(move |(&id, slice)| {
+        self.slices.range(low.slice..=high.slice).flat_map(move |(&id, slice)| {
             let elements = slice.range(offsets_in(id, low, high));
             elements.map(move |(offset, element)| (self.index_of(id, offset), element))
         })
@@ -138,7 +138,7 @@ impl Array {
         if self.slices.is_empty() {
             self.slice_bits = limits.slice_size.checked_ilog2().unwrap_or(0).min(u16::BITS);
         }
-        let (id, offset) = self.locate(index);
+        let Location { slice: id, offset } = self.locate(index);
         let size = self.slice_size();
         let slice = self.slices.entry(id).or_default();
         if slice.count() > 0 {
@@ -158,7 +158,7 @@ impl Array {
         let (low, high) = (self.locate(*range.start()), self.locate(*range.end()));
         let mut removed = 0;
         let mut emptied = Vec::new();
-        for (&id, slice) in self.slices.range_mut(low.0..=high.0) {
+        for (&id, slice) in self.slices.range_mut(low.slice..=high.slice) {
             let offsets = offsets_in(id, low, high);
             let found = slice.range(offsets.clone()).count();
             removed += found;
@@ -180,9 +180,12 @@ impl Array {
     }
 
     /// Splits `index` into a slice ID and an offset in that slice.
-    fn locate(&self, index: u64) -> (u64, u16) {
+    fn locate(&self, index: u64) -> Location {
         let offset = index & ((1 << self.slice_bits) - 1);
-        (index >> self.slice_bits, u16::try_from(offset).unwrap_or(u16::MAX))
+        Location {
+            slice: index >> self.slice_bits,
+            offset: u16::try_from(offset).unwrap_or(u16::MAX),
+        }
     }
 
     fn index_of(&self, id: u64, offset: u16) -> u64 {
@@ -190,10 +193,17 @@ impl Array {
     }
 }
 
+/// The slice of an index, and its offset in that slice.
+#[derive(Clone, Copy)]
+struct Location {
+    slice: u64,
+    offset: u16,
+}
+
 /// Returns the offsets of slice `id` that are between the locations `low` and `high`.
-fn offsets_in(id: u64, low: (u64, u16), high: (u64, u16)) -> RangeInclusive<u16> {
-    let first = if id == low.0 { low.1 } else { 0 };
-    first..=if id == high.0 { high.1 } else { u16::MAX }
+fn offsets_in(id: u64, low: Location, high: Location) -> RangeInclusive<u16> {
+    let first = if id == low.slice { low.offset } else { 0 };
+    first..=if id == high.slice { high.offset } else { u16::MAX }
 }
 
 /// Arrays are equal if their elements and cursors are, regardless of their layout.

@@ -360,20 +360,21 @@ fn encode_entry<'a>(
     elements.push(int(entry_size(fields, shared)));
 }
 
-/// Marks entries as deleted. `locations` must be in ascending order. `counts` are the block's current numbers of live
-/// entries and tombstones.
+/// Marks entries as deleted. `locations` must be in ascending order. `live` and `tombstones` are the block's current
+/// numbers of entries.
 pub(super) fn mark_all_deleted(
     pack: &mut PackBuf,
     locations: &[EntryLocation],
-    counts: (usize, usize),
+    live: usize,
+    tombstones: usize,
 ) {
     // Flags from an external source can be any integer, whose size may change. That shifts the following bytes, so process
     // the entries in reverse order.
     for location in locations.iter().rev() {
         pack.replace_int(location.at, location.flags | DELETED);
     }
-    let count = counts.0 - locations.len();
-    let deleted = counts.1 + locations.len();
+    let count = live - locations.len();
+    let deleted = tombstones + locations.len();
     set_counts(pack, Some(to_int(count)), Some(to_int(deleted)));
 }
 

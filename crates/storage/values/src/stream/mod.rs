@@ -275,18 +275,24 @@ impl Stream {
     pub fn delete(&mut self, id: StreamId) -> bool {
         let Some((&first, pack)) = self.blocks.range_mut(..=id).next_back() else { return false };
         let Some(block) = pack.open(first) else { return false };
-        let counts = (block.count, block.deleted);
+        let live = block.count;
+        let tombstones = block.deleted;
         let found = block.entries().find(|entry| entry.id >= id);
         let found = found.filter(|entry| entry.id == id && !entry.deleted);
         let Some(location) = found.map(|entry| entry.location()) else { return false };
-        if counts.0 == 1 {
+        if live == 1 {
             self.remove_block(first);
         } else {
             if let Some(journal) = self.journal.records() {
                 journal.block_changes(first, pack);
             }
             let before = pack.len_bytes();
-            block::mark_all_deleted(stored::edit(pack, &mut self.cold_bytes), &[location], counts);
+            block::mark_all_deleted(
+                stored::edit(pack, &mut self.cold_bytes),
+                &[location],
+                live,
+                tombstones,
+            );
             self.block_bytes = self.block_bytes - before + pack.len_bytes();
         }
         self.len -= 1;

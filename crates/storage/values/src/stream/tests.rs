@@ -162,7 +162,7 @@ fn untrusted_blocks_are_validated() {
     let mut marks = PackBuf::of_listpack(Listpack::of(&bytes));
     let location =
         Block::of_pack(StreamId::new(1, 1), &marks).unwrap().entries().next().unwrap().location();
-    block::mark_all_deleted(&mut marks, &[location], (1, 0));
+    block::mark_all_deleted(&mut marks, &[location], 1, 0);
     let mut empty = Stream::default();
     assert!(empty.push_block(StreamId::new(1, 1), marks.view().to_listpack()).is_ok());
     assert_eq!((empty.len(), empty.block_count()), (0, 0));

@@ -31,7 +31,7 @@ impl Stream {
     /// Returns whether a trim would remove any entry, without modifying the stream. O(entries of a block).
     pub fn would_trim(&self, trim: Trim) -> bool {
         let first = self.blocks.first_key_value();
-        match first.map(|(&first, block)| self.next_step((first, block), self.len, 0, trim)) {
+        match first.map(|(&first, block)| self.next_step(first, block, self.len, 0, trim)) {
             None | Some(Step::Stop) => false,
             Some(Step::Whole) => true,
             Some(Step::Within) => !trim.approximate && !is_kept(self.first_id, self.len, trim),
@@ -45,7 +45,7 @@ impl Stream {
         for (&first, pack) in &self.blocks {
             let Some(block) = pack.open(first) else { return };
             let count = block.count as u64;
-            match self.next_step((first, pack), left, gone, trim) {
+            match self.next_step(first, pack, left, gone, trim) {
                 Step::Stop => return,
                 Step::Whole => {}
                 Step::Within if trim.approximate => return,
@@ -76,7 +76,7 @@ impl Stream {
         let mut ids = Vec::new();
         for (&first, pack) in self.blocks.range(..=read) {
             let Some(block) = pack.open(first) else { break };
-            let step = self.next_step((first, pack), left, ids.len() as u64, trim);
+            let step = self.next_step(first, pack, left, ids.len() as u64, trim);
             if matches!(step, Step::Stop) {
                 break;
             }
@@ -101,7 +101,7 @@ impl Stream {
         let mut gone = 0;
         while let Some((&first, pack)) = self.blocks.first_key_value() {
             let count = pack.count() as u64;
-            match self.next_step((first, pack), self.len, gone, trim) {
+            match self.next_step(first, pack, self.len, gone, trim) {
                 Step::Stop => break,
                 Step::Whole => {
                     self.remove_block(first);
@@ -146,7 +146,7 @@ impl Stream {
                 journal.block_changes(at, first.get());
             }
             let pack = stored::edit(first.get_mut(), &mut self.cold_bytes);
-            block::mark_all_deleted(pack, &locations, (count, deleted));
+            block::mark_all_deleted(pack, &locations, count, deleted);
             self.block_bytes = self.block_bytes - before + first.get().len_bytes();
         }
         self.len = left;
@@ -157,7 +157,8 @@ impl Stream {
     /// block only if the threshold may be in it.
     fn next_step(
         &self,
-        (first, block): (StreamId, &StoredBlock),
+        first: StreamId,
+        block: &StoredBlock,
         len: u64,
         gone: u64,
         trim: Trim,

@@ -73,7 +73,7 @@ impl Driver {
             batch: Vec::new(),
         };
         for at in 0..count {
-            driver.connections.open(at, connect(port, None)?, (Vec::new(), 0), false)?;
+            driver.connections.open(at, connect(port, None)?, Vec::new(), 0, false)?;
         }
         if let Traffic::Subscribers(count, _) = case.traffic {
             driver.send_waits(count)?;

@@ -87,8 +87,8 @@ pub(super) fn measure(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
     let tantivy = script(with, "tantivy", count)?;
     let [contents_us] = alternate(with, [(&mut indexed, &queries(with, count, "word", "")?)])?;
     rows.push(Row::new("One-word query, top 10 with contents, µs", 0, contents_us));
-    for kind in KINDS {
-        rows.extend(measure_queries(with, &mut indexed, kind, &tantivy)?);
+    for (kind, label) in KINDS {
+        rows.extend(measure_queries(with, &mut indexed, kind, label, &tantivy)?);
     }
 
     let mut unsortable = plain;
@@ -118,7 +118,8 @@ pub(super) fn measure(with: &BenchContext<'_>) -> Outcome<Vec<Row>> {
 fn measure_queries(
     with: &BenchContext<'_>,
     indexed: &mut Subject,
-    (kind, label): (&str, &str),
+    kind: &str,
+    label: &str,
     tantivy: &Measurements,
 ) -> Outcome<[Row; 3]> {
     let counted = queries(with, with.plan.keys, kind, "NOCONTENT")?;

@@ -69,7 +69,8 @@ pub(super) fn verify(port: u16, keys: u64, version: u64) -> Outcome {
 /// Runs `work` while a client sets random keys to the values of `version`.
 pub(super) fn under_writes<T>(
     port: u16,
-    (keys, version): (u64, u64),
+    keys: u64,
+    version: u64,
     work: impl FnOnce() -> Outcome<T>,
 ) -> Outcome<T> {
     let is_over = AtomicBool::new(false);

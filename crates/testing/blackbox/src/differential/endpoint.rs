@@ -28,7 +28,8 @@ const DOCUMENTED: [&str; 3] =
 /// Sends at least `commands` commands, and continues until the topology has changed `changes_min` times.
 pub(super) fn compare(
     context: &CaseContext,
-    (commands, changes_min): (usize, usize),
+    commands: usize,
+    changes_min: usize,
     seed: u64,
 ) -> Outcome {
     let first = ports::free(NODES)?;
@@ -60,11 +61,11 @@ pub(super) fn compare(
     let mut round = 0;
     let mut rounds = u64::MAX;
     let changes = std::thread::scope(|scope| {
-        let changer = scope.spawn(|| change_topology(&nodes, (seed, changes_min), &is_done));
+        let changer = scope.spawn(|| change_topology(&nodes, seed, changes_min, &is_done));
         let mut result = Ok(());
         while result.is_ok() && !changer.is_finished() {
             let port = endpoints + u16::try_from(round % u64::from(NODES)).unwrap_or(0);
-            result = run_round((port, &redis), seed, round % rounds)
+            result = run_round(port, &redis, seed, round % rounds)
                 .map(|counts| (sent, refused) = (sent + counts.0, refused + counts.1));
             round += 1;
             // Further rounds repeat the first ones, so that the commands do not depend on the speed of the host.
@@ -89,7 +90,8 @@ pub(super) fn compare(
 /// Alternates between slot migrations and switchovers. Returns their number.
 fn change_topology(
     nodes: &[Node],
-    (seed, changes_min): (u64, usize),
+    seed: u64,
+    changes_min: usize,
     is_done: &AtomicBool,
 ) -> Outcome<usize> {
     let mut random = Random::from_seed(seed);
@@ -143,7 +145,7 @@ fn migrate(source: &Node, target: &Node) -> Outcome {
 }
 
 /// Runs one round on empty servers. Returns the numbers of commands that were sent and refused.
-fn run_round((port, redis): (u16, &Node), seed: u64, round: u64) -> Outcome<(usize, usize)> {
+fn run_round(port: u16, redis: &Node, seed: u64, round: u64) -> Outcome<(usize, usize)> {
     let mut endpoint = Wire::open(port, LIMIT_MS, None)?;
     let mut redis = redis.wire()?;
     for arguments in [&["HELLO", if round % 4 < 2 { "2" } else { "3" }][..], &["FLUSHALL"]] {

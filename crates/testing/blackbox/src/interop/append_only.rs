@@ -64,15 +64,15 @@ const PREFIXES: [&str; 2] = ["base:", "incr:"];
 /// Checks that the peer loads the files of Redoubt.
 pub fn to_peer(context: &CaseContext) -> Outcome {
     let format = (context.peer == Peer::Valkey9).then(|| "rdb-format valkey".to_owned());
-    moves(context, (&context.redoubt, format.as_slice()), &context.redis)
+    moves(context, &context.redoubt, format.as_slice(), &context.redis)
 }
 
 /// Checks that Redoubt loads the files of the peer.
 pub fn from_peer(context: &CaseContext) -> Outcome {
-    moves(context, (&context.redis, &[]), &context.redoubt)
+    moves(context, &context.redis, &[], &context.redoubt)
 }
 
-fn moves(context: &CaseContext, (from, extra): (&Program, &[String]), to: &Program) -> Outcome {
+fn moves(context: &CaseContext, from: &Program, extra: &[String], to: &Program) -> Outcome {
     let (writes, reads) = match context.peer {
         Peer::Redis7 => (WRITES.to_vec(), READS.to_vec()),
         _ => ([WRITES, FIELD_WRITES].concat(), [READS, FIELD_READS].concat()),

@@ -74,7 +74,7 @@ pub fn clients(context: &CaseContext) -> Outcome {
     let port = ports::free(NODES)?;
     let sentinel_port = ports::free(NODES)?;
     let options = ["--tls", "--password", PASSWORD];
-    let _group = up::started(context, &directory, (port, sentinel_port), &options)?;
+    let _group = up::started(context, &directory, port, sentinel_port, &options)?;
     let connector = certificates::connector(&certificates, "client")?;
     let open =
         |node| Wire::open_over(port + node, node::REPLY_MS, Some(PASSWORD), Some(&connector));

@@ -93,7 +93,8 @@ pub fn twice(context: &CaseContext) -> Outcome {
 pub(super) fn started(
     context: &CaseContext,
     directory: &Path,
-    (port, sentinel_port): (u16, u16),
+    port: u16,
+    sentinel_port: u16,
     options: &[&str],
 ) -> Outcome<Process> {
     let log = context.directory.join(format!("up-{}.log", clock::unix_us()));
@@ -132,12 +133,12 @@ pub fn resumes(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
     let port = ports::free(NODES)?;
     let sentinel_port = ports::free(NODES)?;
-    let mut first = started(context, &directory, (port, sentinel_port), &[])?;
+    let mut first = started(context, &directory, port, sentinel_port, &[])?;
     let mut primary = primary_of(port).ok_or_else(|| Failure::new("no primary"))?;
     fill(&mut primary)?;
     let status = first.terminate()?;
     ensure(status.success(), || format!("up exited with {status}"))?;
-    let _second = started(context, &directory, (port, sentinel_port), &[])?;
+    let _second = started(context, &directory, port, sentinel_port, &[])?;
     for node in 0..NODES {
         wait::until("the data after another start", READY_MS, || {
             (size_of(port + node) == Some(KEYS)).then_some(())
@@ -151,7 +152,7 @@ pub fn stops(context: &CaseContext) -> Outcome {
     let directory = context.directory.join("group");
     let port = ports::free(NODES)?;
     let sentinel_port = ports::free(NODES)?;
-    let mut first = started(context, &directory, (port, sentinel_port), &[])?;
+    let mut first = started(context, &directory, port, sentinel_port, &[])?;
     let ids: Vec<i32> = (0..NODES)
         .map(|node| deployment::pid_of(&directory, port + node))
         .collect::<Outcome<_>>()?;

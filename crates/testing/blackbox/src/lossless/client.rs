@@ -175,10 +175,10 @@ impl<'a> Client<'a> {
         };
         let call_us = monotonic_us();
         let replies = exchange(&mut wire, &operation.requests);
-        let times = (call_us, monotonic_us());
+        let return_us = monotonic_us();
         let Ok(replies) = replies else {
             if is_write {
-                self.record(operation, server, times, None)?;
+                self.record(operation, server, call_us, return_us, None)?;
             }
             // A reader retries the same server, so that a paused primary has recent reads to serve when it resumes.
             if self.address != READERS {
@@ -189,7 +189,7 @@ impl<'a> Client<'a> {
         let result = replies.last().ok_or_else(|| Failure::new("an operation has no request"))?;
         if !result.is_error() {
             self.wires[server] = Some(wire);
-            self.record(operation, server, times, Some(result))?;
+            self.record(operation, server, call_us, return_us, Some(result))?;
             return Ok(Attempt::Acknowledged);
         }
         // In a transaction, the first error has the cause.
@@ -240,7 +240,8 @@ impl<'a> Client<'a> {
         &mut self,
         operation: &Operation,
         server: usize,
-        (call_us, return_us): (u64, u64),
+        call_us: u64,
+        return_us: u64,
         result: Option<&Value>,
     ) -> Outcome {
         let replies = result.map(|result| match operation.commands.len() {

@@ -193,7 +193,7 @@ impl Testbed {
     }
 
     /// Cuts the log of a stopped server back to an earlier result of [`Testbed::log_size`], or as close to it as a rewrite allows.
-    pub fn shorten_log(&self, server: usize, (earlier, size): (PathBuf, u64)) -> Outcome {
+    pub fn shorten_log(&self, server: usize, earlier: &Path, size: u64) -> Outcome {
         let (path, _) = self.log_size(server)?;
         let size = if path == earlier { size } else { 0 };
         Ok(fs::File::options().write(true).open(path)?.set_len(size)?)

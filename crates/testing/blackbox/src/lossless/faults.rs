@@ -247,10 +247,10 @@ impl<'a> Injector<'a> {
     fn damage_log(&mut self, members: &[usize]) -> Outcome {
         let lagging = self.hosts(&members[members.len() / 2 + 1..]);
         self.partition(&both_ways(&self.hosts(&members[..1]), &lagging))?;
-        let size = self.deployment.log_size(members[1])?;
+        let (log, size) = self.deployment.log_size(members[1])?;
         self.clients_progress()?;
         self.deployment.kill(&members[..2]);
-        self.deployment.shorten_log(members[1], size)?;
+        self.deployment.shorten_log(members[1], &log, size)?;
         self.partition(&[])?;
         self.deployment.restart(&members[1..2])?;
         self.hold(2 * BRIEF_MAX_MS);

@@ -20,7 +20,8 @@ const ROUND_WRITES: u64 = 500;
 pub fn run(
     program: &Program,
     layout: Layout,
-    (count, megabytes): (usize, usize),
+    count: usize,
+    megabytes: usize,
     verdicts: &mut Verdicts,
 ) -> Outcome {
     ensure(!layout.is_cluster, || "--restarts tests groups; omit --cluster".to_owned())?;

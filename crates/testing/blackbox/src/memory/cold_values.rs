@@ -50,8 +50,8 @@ pub(super) fn large_hashes(stage: &mut Stage<'_>) -> Outcome {
     stage.restart()?;
     stage.call(&["CONFIG", "SET", "appendonly", "yes", "appendfsync", "always"])?;
     stage.call(&["CONFIG", "REWRITE"])?;
-    stage.await_field((0, "aof_rewrite_scheduled", "0"), || Ok(()))?;
-    stage.await_field((0, "aof_rewrite_in_progress", "0"), || Ok(()))?;
+    stage.await_field(0, "aof_rewrite_scheduled", "0", || Ok(()))?;
+    stage.await_field(0, "aof_rewrite_in_progress", "0", || Ok(()))?;
     stage.add_server()?;
     sync(stage, || Ok(()))?;
     extend(stage, COUNT, b"new")?;

@@ -243,7 +243,9 @@ impl Stage<'_> {
     /// Waits until a field of INFO is `expected`, and calls `meanwhile` between the attempts.
     pub(super) fn await_field(
         &self,
-        (server, name, expected): (usize, &str, &str),
+        server: usize,
+        name: &str,
+        expected: &str,
         mut meanwhile: impl FnMut() -> Outcome,
     ) -> Outcome {
         let mut attempt = || meanwhile().and_then(|()| self.field(server, name));
@@ -300,7 +302,7 @@ impl Stage<'_> {
     pub(super) fn restart(&mut self) -> Outcome {
         self.observed.lock().port = None;
         self.servers[0].kill();
-        self.servers[0].start().or_else(|_| self.await_field((0, "loading", "0"), || Ok(())))?;
+        self.servers[0].start().or_else(|_| self.await_field(0, "loading", "0", || Ok(())))?;
         self.observed.lock().port = Some(self.port());
         Ok(())
     }

@@ -150,7 +150,7 @@ fn overwriter(stage: &mut Stage<'_>) -> Outcome<impl FnMut() -> Outcome + use<>>
 
 pub(super) fn save(stage: &Stage<'_>, meanwhile: impl FnMut() -> Outcome) -> Outcome {
     stage.call(&["BGSAVE"])?;
-    stage.await_field((0, "rdb_bgsave_in_progress", "0"), meanwhile)?;
+    stage.await_field(0, "rdb_bgsave_in_progress", "0", meanwhile)?;
     ensure(stage.field(0, "rdb_last_bgsave_status")? == "ok", || {
         "the snapshot has failed".to_owned()
     })
@@ -164,8 +164,8 @@ fn snapshot(stage: &mut Stage<'_>) -> Outcome {
 fn aof_rewrite(stage: &mut Stage<'_>) -> Outcome {
     let overwrite = overwriter(stage)?;
     stage.call(&["CONFIG", "SET", "appendonly", "yes"])?;
-    stage.await_field((0, "aof_rewrite_scheduled", "0"), || Ok(()))?;
-    stage.await_field((0, "aof_rewrite_in_progress", "0"), overwrite)?;
+    stage.await_field(0, "aof_rewrite_scheduled", "0", || Ok(()))?;
+    stage.await_field(0, "aof_rewrite_in_progress", "0", overwrite)?;
     ensure(stage.field(0, "aof_last_bgrewrite_status")? == "ok", || {
         "the rewrite has failed".to_owned()
     })
@@ -174,7 +174,7 @@ fn aof_rewrite(stage: &mut Stage<'_>) -> Outcome {
 /// Makes the second server a replica of the first.
 pub(super) fn sync(stage: &Stage<'_>, meanwhile: impl FnMut() -> Outcome) -> Outcome {
     stage.wire(1)?.ok(&["REPLICAOF", "127.0.0.1", &stage.port().to_string()])?;
-    stage.await_field((1, "master_link_status", "up"), meanwhile)
+    stage.await_field(1, "master_link_status", "up", meanwhile)
 }
 
 fn full_sync(stage: &mut Stage<'_>) -> Outcome {

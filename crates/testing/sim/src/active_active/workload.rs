@@ -34,7 +34,8 @@ pub(super) type Writes = Vec<(Name, Write)>;
 pub(super) fn run(
     random: &mut Random,
     ledger: &mut Ledger,
-    (slot, key): (u16, &mut LockedKey<'_>),
+    slot: u16,
+    key: &mut LockedKey<'_>,
     writer: u32,
 ) -> Writes {
     if slot >= TOKEN_KEYS {

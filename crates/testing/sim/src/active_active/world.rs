@@ -279,8 +279,9 @@ impl World {
             }
             3..=5 => self.partitions.clear(),
             6..=9 => {
-                let pair = (self.random_primary(), self.random_primary());
-                self.disconnect(pair);
+                let sender = self.random_primary();
+                let receiver = self.random_primary();
+                self.disconnect(sender, receiver);
             }
             10..=12 => self.replace_primary(),
             13..=14 => self.migrate(),
@@ -401,7 +402,7 @@ impl World {
         if primary.required.get(&slot).is_some_and(|tokens| tokens & !tokens_of(key.stored) != 0) {
             self.outcome.violation = Some(format!("a new primary serves a stale key {slot}"));
         }
-        let writes = workload::run(&mut self.random, &mut self.ledger, (slot, &mut key), writer);
+        let writes = workload::run(&mut self.random, &mut self.ledger, slot, &mut key, writer);
         if !writes.is_empty() {
             key.originate(&writes);
         }
@@ -435,34 +436,36 @@ impl World {
         let ids: Vec<u64> = self.primaries.keys().copied().collect();
         let mut pairs: BTreeSet<(u64, u64)> = self.connections.keys().copied().collect();
         pairs.extend(ids.iter().flat_map(|from| ids.iter().map(|to| (*from, *to))));
-        for pair in pairs {
-            self.transfer(pair);
+        for (sender, receiver) in pairs {
+            self.transfer(sender, receiver);
         }
     }
 
-    fn disconnect(&mut self, pair: (u64, u64)) {
-        if let Some((connection, sender)) =
-            self.connections.remove(&pair).zip(self.primaries.get_mut(&pair.0))
+    fn disconnect(&mut self, sender_id: u64, receiver_id: u64) {
+        if let Some((connection, sender)) = self
+            .connections
+            .remove(&(sender_id, receiver_id))
+            .zip(self.primaries.get_mut(&sender_id))
         {
             sender.site.close(connection.session);
         }
     }
 
     /// Moves the messages of one connection. The frames of a sender that has crashed can still arrive.
-    fn transfer(&mut self, pair: (u64, u64)) {
+    fn transfer(&mut self, sender_id: u64, receiver_id: u64) {
         let region_of = |id: u64| self.primaries.get(&id).map(|primary| primary.region);
-        let (from, Some(to)) = (region_of(pair.0), region_of(pair.1)) else {
-            return self.disconnect(pair);
+        let (from, Some(to)) = (region_of(sender_id), region_of(receiver_id)) else {
+            return self.disconnect(sender_id, receiver_id);
         };
         let is_slow = self.step < FAULT_STEPS && self.random.one_in(3);
         if from.is_some_and(|from| from == to || self.is_partitioned(from, to)) || is_slow {
             return;
         }
-        let Some(mut connection) = self.connections.remove(&pair) else {
-            return self.connect(pair);
+        let Some(mut connection) = self.connections.remove(&(sender_id, receiver_id)) else {
+            return self.connect(sender_id, receiver_id);
         };
         let mut is_open = from.is_some() || !connection.frames.is_empty();
-        let receiver = self.primaries.get_mut(&pair.1).expect("it has a region");
+        let receiver = self.primaries.get_mut(&receiver_id).expect("it has a region");
         for _ in 0..=self.random.below(4) {
             let Some(frame) = connection.frames.front_mut() else { break };
             let now = receiver.now(self.step);
@@ -485,7 +488,7 @@ impl World {
             connection.frames.pop_front();
             connection.acknowledgments += 1;
         }
-        if let Some(sender) = self.primaries.get_mut(&pair.0).filter(|_| is_open) {
+        if let Some(sender) = self.primaries.get_mut(&sender_id).filter(|_| is_open) {
             let now = sender.now(self.step);
             for _ in 0..std::mem::take(&mut connection.acknowledgments) {
                 sender.site.acknowledge(connection.session, now);
@@ -500,13 +503,13 @@ impl World {
             }
             is_open = sender.site.session(connection.session).is_some();
         }
-        self.connections.insert(pair, connection);
+        self.connections.insert((sender_id, receiver_id), connection);
         if !is_open {
-            self.disconnect(pair);
+            self.disconnect(sender_id, receiver_id);
         }
     }
 
-    fn connect(&mut self, (from, to): (u64, u64)) {
+    fn connect(&mut self, from: u64, to: u64) {
         self.last_id += 1;
         let session = self.last_id;
         let sender = &self.primaries[&from];

@@ -42,11 +42,7 @@ impl Elections {
     }
 
     /// Checks a packet, and returns the number of lossless votes in it. Each is a line `GROUP VOTER TERM voted`.
-    pub(super) fn read_packet(
-        &mut self,
-        (from, to): (HostId, HostId),
-        bytes: &[u8],
-    ) -> Checked<u64> {
+    pub(super) fn read_packet(&mut self, from: HostId, to: HostId, bytes: &[u8]) -> Checked<u64> {
         let lines = str::from_utf8(bytes).unwrap_or_default().lines();
         lines.filter_map(|line| line.strip_suffix(" voted")).try_fold(0, |count, ballot| {
             self.record_vote(from, ballot.to_owned(), &format!("{ballot} for node {to}"))?;
@@ -81,7 +77,7 @@ mod tests {
     fn a_voter_may_repeat_its_vote_but_not_change_it() {
         let mut elections = Elections::default();
         let mut vote = |to, term| {
-            elections.read_packet((0, to), format!("+g v {term} voted\r\n").as_bytes()).ok()
+            elections.read_packet(0, to, format!("+g v {term} voted\r\n").as_bytes()).ok()
         };
         assert_eq!(
             [vote(1, 7), vote(1, 7), vote(2, 8), vote(2, 7)],

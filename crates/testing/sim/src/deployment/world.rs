@@ -141,12 +141,15 @@ impl World<'_> {
     /// Checks the packets that the processes have sent.
     pub(super) fn read_packets(&self) -> Checked {
         let packets = std::mem::take(&mut self.kernel().network.captured);
-        for Capture { path, port, bytes } in packets {
+        for Capture { path: (from, to), port, bytes } in packets {
             if [PORT, ENDPOINT_PORT].contains(&port) && bytes.contains(&b'#') {
                 let elements = elements(&String::from_utf8_lossy(&bytes));
-                self.history.borrow_mut().route(&elements, path.1);
+                self.history.borrow_mut().route(&elements, to);
             }
-            self.count("lossless votes", self.elections.borrow_mut().read_packet(path, &bytes)?);
+            self.count(
+                "lossless votes",
+                self.elections.borrow_mut().read_packet(from, to, &bytes)?,
+            );
         }
         Ok(())
     }

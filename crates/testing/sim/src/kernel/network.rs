@@ -179,7 +179,7 @@ impl Network {
         let from = SocketAddrV4::new(ip, (EPHEMERAL_PORTS + id % EPHEMERAL_PORTS) as u16);
         let socket = self.socket(id);
         (socket.local, socket.remote, socket.state) = (from, to, State::Connecting);
-        self.transmit(id, (host, target), Packet::Open { from, to });
+        self.transmit(id, host, target, Packet::Open { from, to });
         Ok(())
     }
 
@@ -200,7 +200,7 @@ impl Network {
                 self.captured.push(Capture { path, port, bytes: bytes[..len].to_vec() });
                 let sent = bytes[..len].to_vec();
                 let sent = if self.unfiltered.contains(&target) { sent } else { filter(sent) };
-                self.transmit(id, path, Packet::Data(peer, sent));
+                self.transmit(id, path.0, target, Packet::Data(peer, sent));
                 Ok(len)
             }
             State::Connected(..) | State::Connecting => Err(Errno::EAGAIN),
@@ -240,7 +240,7 @@ impl Network {
             && how != libc::SHUT_RD
         {
             socket.is_output_closed = true;
-            self.transmit(id, (host, target), Packet::End(peer));
+            self.transmit(id, host, target, Packet::End(peer));
         }
         self.changed_hosts.insert(host);
     }
@@ -254,7 +254,7 @@ impl Network {
             State::Connected(peer, target) => {
                 let packet =
                     if socket.input.is_empty() { Packet::End(peer) } else { Packet::Reset(peer) };
-                self.transmit(id, (socket.host, target), packet);
+                self.transmit(id, socket.host, target, packet);
             }
             State::New | State::Datagram | State::Reset => {}
         }
@@ -311,13 +311,13 @@ impl Network {
         }
         self.changed_hosts.insert(target);
         let is_reset = matches!(packet, Packet::Reset(_));
-        if self.arrive(sender, (source, target), packet).is_none() && !is_reset {
+        if self.arrive(sender, source, target, packet).is_none() && !is_reset {
             // The reset follows what the closed peer has sent.
             let closed = match self.sockets.get(&sender).map(|socket| &socket.state) {
                 Some(&State::Connected(peer, _)) => peer,
                 _ => !sender,
             };
-            self.transmit(closed, (target, source), Packet::Reset(sender));
+            self.transmit(closed, target, source, Packet::Reset(sender));
         }
     }
 
@@ -325,7 +325,8 @@ impl Network {
     fn arrive(
         &mut self,
         sender: SocketId,
-        (source, target): (HostId, HostId),
+        source: HostId,
+        target: HostId,
         packet: Packet,
     ) -> Option<()> {
         match packet {
@@ -343,7 +344,7 @@ impl Network {
                 let socket = self.socket(id);
                 (socket.local, socket.remote, socket.state) =
                     (to, from, State::Connected(sender, source));
-                self.transmit(id, (target, source), Packet::Accepted(sender));
+                self.transmit(id, target, source, Packet::Accepted(sender));
             }
             Packet::Accepted(id) => self.receiver(id)?.state = State::Connected(sender, source),
             Packet::Data(id, bytes) => self.receiver(id)?.input.extend(bytes),
@@ -366,15 +367,16 @@ impl Network {
         self.window.saturating_sub(unread + self.flows.get(&id).map_or(0, |flow| flow.bytes))
     }
 
-    fn transmit(&mut self, sender: SocketId, path: (HostId, HostId), packet: Packet) {
+    fn transmit(&mut self, sender: SocketId, source: HostId, target: HostId, packet: Packet) {
+        let path = (source, target);
         let flow =
             self.flows.entry(sender).or_insert(Flow { path, packets: VecDeque::new(), bytes: 0 });
         flow.bytes += packet.len();
         flow.packets.push_back(packet);
-        let latency = if path.0 == path.1 {
+        let latency = if source == target {
             Duration::ZERO
         } else {
-            self.latencies[path.0] + self.latencies[path.1]
+            self.latencies[source] + self.latencies[target]
         };
         let delay_us = DELAY_US_MIN + between(&mut self.random, 0, latency.as_micros() as u64);
         self.departures.push((sender, Duration::from_micros(delay_us)));

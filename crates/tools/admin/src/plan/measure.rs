@@ -131,12 +131,16 @@ pub(crate) fn server(login: &Login, at: &HostPort) -> Result<Load, String> {
         || nodes.iter().map(|node| sample(&connector, node)).collect::<Result<Vec<_>, _>>();
     let before = samples()?;
     thread::sleep(SPAN);
-    let loads: Vec<Load> = before.into_iter().zip(samples()?).map(load).collect();
+    let loads: Vec<Load> =
+        before.iter().zip(&samples()?).map(|(before, after)| load(before, after)).collect();
     Ok(if shards.is_some() { total(&loads) } else { loads[0] })
 }
 
 /// The reply to INFO and the time at which it arrived.
-type Sample = (Millis, String);
+struct Sample {
+    at: Millis,
+    info: String,
+}
 
 fn sample(connector: &ConnectionConfig, node: &HostPort) -> Result<Sample, String> {
     let failed = |error: &dyn std::fmt::Display| format!("cannot measure {node}: {error}");
@@ -148,19 +152,20 @@ fn sample(connector: &ConnectionConfig, node: &HostPort) -> Result<Sample, Strin
         return Err(failed(&error));
     }
     let text = reply.as_text().unwrap_or_default().into_owned();
-    Ok((clock::monotonic(), text))
+    Ok(Sample { at: clock::monotonic(), info: text })
 }
 
 /// Computes the load of one server from two samples.
-fn load(((began, before), (ended, after)): (Sample, Sample)) -> Load {
+fn load(before: &Sample, after: &Sample) -> Load {
     let number = |text: &str, name: &str| {
         info::number(text, name).and_then(|number| u64::try_from(number).ok()).unwrap_or(0)
     };
-    let now = |name: &str| number(&after, name);
-    let span_ms = ended.since(began).0.max(1);
-    let rate = |name: &str| now(name).saturating_sub(number(&before, name)) * 1000 / span_ms;
+    let now = |name: &str| number(&after.info, name);
+    let span_ms = after.at.since(before.at).0.max(1);
+    let rate = |name: &str| now(name).saturating_sub(number(&before.info, name)) * 1000 / span_ms;
     let overhead = ["used_memory_startup", "mem_total_replication_buffers", "mem_clients_normal"];
-    let databases = after.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
+    let databases =
+        after.info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(":keys="));
     let keys = databases.filter_map(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
     let in_memory = now("used_memory").saturating_sub(overhead.into_iter().map(now).sum());
     let data = in_memory + now("tier_live_bytes");

@@ -46,7 +46,7 @@ pub(super) fn slots(
         let mut left = slots.as_slice();
         lossless::require_same_mode(manager, cluster, from, to)?;
         if supports_atomic(cluster, from) && supports_atomic(cluster, to) {
-            for batch in batches(manager, cluster, (from, to), &slots)? {
+            for batch in batches(manager, cluster, from, to, &slots)? {
                 if !migrate_batch(manager, cluster, &batch, progress)? {
                     break;
                 }
@@ -77,7 +77,8 @@ fn atomic_only_mode(cluster: &mut Cluster, node_index: NodeIndex) -> Option<&'st
 fn batches(
     manager: &mut Manager,
     cluster: &mut Cluster,
-    (from, to): (NodeIndex, NodeIndex),
+    from: NodeIndex,
+    to: NodeIndex,
     slots: &[u16],
 ) -> Result<Vec<Batch>, CliError> {
     let counts = cluster[from].count_keys(slots);

@@ -22,16 +22,16 @@ pub(super) fn write(out: &mut Vec<u8>, value: &Value, prefix: &str) {
         Value::Null => out.extend_from_slice(b"(nil)"),
         Value::Boolean(true) => out.extend_from_slice(b"(true)"),
         Value::Boolean(false) => out.extend_from_slice(b"(false)"),
-        Value::Array(elements) => return list(out, elements, ("array", ')'), prefix),
-        Value::Set(elements) => return list(out, elements, ("set", '~'), prefix),
-        Value::Push(elements) => return list(out, elements, ("push", ')'), prefix),
+        Value::Array(elements) => return list(out, elements, "array", ')', prefix),
+        Value::Set(elements) => return list(out, elements, "set", '~', prefix),
+        Value::Push(elements) => return list(out, elements, "push", ')', prefix),
         Value::Map(pairs) => return map(out, pairs, prefix),
         Value::Attributed { value, .. } => return write(out, value, prefix),
     }
     out.push(b'\n');
 }
 
-fn list(out: &mut Vec<u8>, elements: &[Value], (name, mark): (&str, char), prefix: &str) {
+fn list(out: &mut Vec<u8>, elements: &[Value], name: &str, mark: char, prefix: &str) {
     if elements.is_empty() {
         out.extend_from_slice(format!("(empty {name})\n").as_bytes());
         return;

@@ -2,7 +2,7 @@
 //!
 //! Source: Redis documentation, "FT.INFO"; Valkey documentation, "FT.INFO", which nests the parameters of vector fields.
 
-use super::{Definitions, Kind, Request, request};
+use super::{Definitions, Id, Kind, Request, request};
 use crate::connection::{Connection, entry, text, texts};
 use crate::error::Result;
 use resp::Value;
@@ -55,7 +55,7 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
             terms.sort();
             requests.push([request(&["FT.SYNUPDATE", &name, &id]), terms].concat());
         }
-        definitions.insert((Kind::Index, name), requests);
+        definitions.insert(Id { kind: Kind::Index, name }, requests);
     }
     Ok(definitions)
 }

@@ -1,6 +1,6 @@
 //! The settings that applications observe are copied. Those that depend on the hosts are only compared.
 
-use super::{Definitions, Kind, request};
+use super::{Definitions, Id, Kind, request};
 use crate::connection::Connection;
 use crate::error::Result;
 use crate::event::Event;
@@ -44,7 +44,7 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
     settings.retain(|name, _| COPIED.contains(&name.as_str()));
     let definition = |(name, value): (String, String)| {
         let set = request(&["CONFIG", "SET", &name, &value]);
-        ((Kind::Setting, name), vec![set])
+        (Id { kind: Kind::Setting, name }, vec![set])
     };
     Ok(settings.into_iter().map(definition).collect())
 }

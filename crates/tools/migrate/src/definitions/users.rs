@@ -1,6 +1,6 @@
 //! ACL users and roles. Passwords are copied as their hashes.
 
-use super::{Definitions, Kind, label, request};
+use super::{Definitions, Id, Kind, label, request};
 use crate::connection::{Connection, text, texts};
 use crate::deployment::Side;
 use crate::error::Result;
@@ -28,7 +28,7 @@ pub(super) fn read(node: &mut Connection) -> Result<Definitions> {
             (Kind::User, request(&["ACL", "SETUSER", name, "reset"]))
         };
         set.extend(arguments.filter(|rule| !rule.ends_with("sanitize-payload")).map(str::to_owned));
-        Some(((kind, name.to_owned()), vec![set]))
+        Some((Id { kind, name: name.to_owned() }, vec![set]))
     };
     Ok(lines.iter().filter_map(definition).collect())
 }
@@ -55,7 +55,7 @@ pub(super) fn protect(
     state: &mut State,
 ) -> Result<Vec<Event>> {
     let mut users = wanted.clone();
-    users.retain(|(kind, _), _| *kind == Kind::User);
+    users.retain(|id, _| id.kind == Kind::User);
     if users.is_empty() {
         let message = "the source does not permit ACL LIST, so its users are not copied; create them on the target";
         return Ok(vec![Event::Warning { message: message.to_owned() }]);
@@ -64,7 +64,7 @@ pub(super) fn protect(
     let in_use = users_in_use(destination.first())?;
     let mut findings = Vec::new();
     for (id, requests) in users {
-        let name = &id.1;
+        let name = &id.name;
         let request = requests.concat();
         let is_incomplete = hides_passwords && needs_password(&request);
         let Some(own) = present.get(&id) else {

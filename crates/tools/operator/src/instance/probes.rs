@@ -16,7 +16,7 @@ use web::Response;
 const LAG_MAX_S: u64 = 30;
 
 /// Returns the response for `path`, given the state of the process and the pod's report.
-pub(super) fn respond(path: &str, (process, report): &(Process, Report)) -> Response {
+pub(super) fn respond(path: &str, process: Process, report: &Report) -> Response {
     let verdict = |result: Result<&str, String>| match result {
         Ok(text) => Response::text(200, text),
         Err(text) => Response::text(503, &text),
@@ -26,7 +26,7 @@ pub(super) fn respond(path: &str, (process, report): &(Process, Report)) -> Resp
             Process::Running | Process::Hung | Process::Waiting => Ok("started"),
             Process::Exited => Err("the server has exited and will be restarted".to_owned()),
         }),
-        "/live" if *process == Process::Hung => {
+        "/live" if process == Process::Hung => {
             verdict(Err("the server has stopped responding to its agent".to_owned()))
         }
         "/live" => verdict(Ok("alive")),
@@ -79,7 +79,7 @@ mod tests {
             (report(Role::Witness, false, 0), 503),
             (Report { primary: "a".into(), ..report(Role::Witness, false, 0) }, 200),
         ] {
-            let page = respond("/ready", &(Process::Running, report.clone()));
+            let page = respond("/ready", Process::Running, &report);
             assert_eq!(page.status, expected, "{report:?} {page:?}");
         }
     }
@@ -89,18 +89,18 @@ mod tests {
         for (process, startup) in
             [(Process::Waiting, 200), (Process::Running, 200), (Process::Exited, 503)]
         {
-            let state = (process, Report::default());
-            assert_eq!(respond("/startup", &state).status, startup);
-            assert_eq!(respond("/live", &state).status, 200);
+            let report = Report::default();
+            assert_eq!(respond("/startup", process, &report).status, startup);
+            assert_eq!(respond("/live", process, &report).status, 200);
         }
-        assert_eq!(respond("/live", &(Process::Hung, Report::default())).status, 503);
-        assert_eq!(respond("/x", &(Process::Running, Report::default())).status, 404);
+        assert_eq!(respond("/live", Process::Hung, &Report::default()).status, 503);
+        assert_eq!(respond("/x", Process::Running, &Report::default()).status, 404);
     }
 
     #[test]
     fn operator_can_parse_the_status_report() {
         let report = Report { role: Role::Replica, epoch: 3, lag: 7, ..Report::default() };
-        let page = respond("/status", &(Process::Running, report.clone()));
+        let page = respond("/status", Process::Running, &report);
         assert_eq!(serde_json::from_str::<Report>(&page.body).unwrap(), report);
     }
 }

@@ -17,16 +17,17 @@ pub(super) fn backups(
 ) -> Result<Backups, ManifestError> {
     let api::Backup { snapshot_interval, snapshot_time, every, retention, keep, store: location } =
         backup;
-    let duration = |new: (&'static str, _), old: (&'static str, _)| {
-        let (name, span): (_, Option<String>) = either(fields, "backup", new, old)?;
+    let duration = |new_name, new, old_name, old| {
+        let (name, span): (_, Option<String>) =
+            either(fields, "backup", new_name, new, old_name, old)?;
         if span.as_ref().is_some_and(|span| !is_span(span)) {
             return Err(fields
                 .refused(&format!("backup.{name}"), "must be a duration such as 30m, 24h or 7d"));
         }
         Ok(span)
     };
-    let every = duration(("snapshotInterval", snapshot_interval), ("every", every))?;
-    let keep = duration(("retention", retention), ("keep", keep))?;
+    let every = duration("snapshotInterval", snapshot_interval, "every", every)?;
+    let keep = duration("retention", retention, "keep", keep)?;
     let time = given(snapshot_time);
     if time.as_deref().is_some_and(|time| minute_of_day(time).is_none()) {
         return Err(fields.refused("backup.snapshotTime", "must be a time of day such as 03:00"));
@@ -56,19 +57,22 @@ fn store(
     let (_, claim) = either(
         fields,
         path,
-        ("persistentVolumeClaim", store.persistent_volume_claim),
-        ("claim", store.claim),
+        "persistentVolumeClaim",
+        store.persistent_volume_claim,
+        "claim",
+        store.claim,
     )?;
-    let (path_field, directory) =
-        either(fields, path, ("path", store.path), ("folder", store.folder))?;
+    let (path_field, directory) = either(fields, path, "path", store.path, "folder", store.folder)?;
     let (_, access) = either(
         fields,
         path,
-        ("credentialsSecret", store.credentials_secret),
-        ("access", store.access),
+        "credentialsSecret",
+        store.credentials_secret,
+        "access",
+        store.access,
     )?;
     let (_, authority) =
-        either(fields, path, ("caSecret", store.ca_secret), ("authority", store.authority))?;
+        either(fields, path, "caSecret", store.ca_secret, "authority", store.authority)?;
     let claim = given(claim);
     let place = match (given(store.store), &claim) {
         (Some(url), None) if SCHEMES.iter().any(|scheme| url.starts_with(scheme)) => url,
@@ -99,16 +103,18 @@ fn store(
 fn either<T>(
     fields: &Fields,
     path: &str,
-    new: (&'static str, Option<T>),
-    old: (&'static str, Option<T>),
+    new_name: &'static str,
+    new: Option<T>,
+    old_name: &'static str,
+    old: Option<T>,
 ) -> Result<(&'static str, Option<T>), ManifestError> {
-    match (&new.1, &old.1) {
+    match (&new, &old) {
         (Some(_), Some(_)) => {
-            let reason = format!("is the deprecated name of {}; set only one of them", new.0);
-            Err(fields.refused(&format!("{path}.{}", old.0), reason))
+            let reason = format!("is the deprecated name of {new_name}; set only one of them");
+            Err(fields.refused(&format!("{path}.{old_name}"), reason))
         }
-        (None, Some(_)) => Ok(old),
-        _ => Ok(new),
+        (None, Some(_)) => Ok((old_name, old)),
+        _ => Ok((new_name, new)),
     }
 }
 

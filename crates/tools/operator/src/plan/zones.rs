@@ -2,12 +2,8 @@
 
 use super::PlanContext;
 use super::condition::Condition;
-use super::placement::{Server, shards};
+use super::placement::shards;
 use client::zones::Layout;
-
-fn zone((_, pod): Server<'_>) -> Option<&str> {
-    pod.zone.as_deref()
-}
 
 /// Returns the `ZoneRedundant` condition, unless neither the manifest nor the nodes specify zones.
 pub(super) fn condition(cx: &PlanContext<'_>) -> Option<Condition> {
@@ -40,7 +36,7 @@ fn weakness(cx: &PlanContext<'_>) -> Option<String> {
         return Some("a shard has no primary".to_owned());
     }
     let (voters, voter_noun) = if cx.desired.shards.is_some() {
-        (shards.iter().filter_map(|shard| zone(shard.primary)).collect(), "primaries")
+        (shards.iter().filter_map(|shard| shard.primary.1.zone.as_deref()).collect(), "primaries")
     } else {
         // A group that replicates from another group holds no elections.
         let pods = cx.member_pods().filter(|_| cx.desired.follows.is_none());
@@ -48,7 +44,12 @@ fn weakness(cx: &PlanContext<'_>) -> Option<String> {
     };
     let mut shards: Vec<(String, Vec<&str>)> = shards
         .iter()
-        .map(|shard| (shard.primary.0.name.clone(), shard.servers().filter_map(zone).collect()))
+        .map(|shard| {
+            (
+                shard.primary.0.name.clone(),
+                shard.servers().filter_map(|(_, pod)| pod.zone.as_deref()).collect(),
+            )
+        })
         .collect();
     if cx.desired.follows.is_some() {
         shards = vec![(

@@ -77,7 +77,7 @@ pub(super) fn digest_value(cx: &mut Context<'_>, args: &mut Args<'_>) -> Command
 }
 
 /// Formats the extra DEBUG OBJECT fields for a list with the given numbers of nodes, elements and bytes.
-fn about_nodes(cx: &Context<'_>, (nodes, count, bytes): (usize, usize, usize)) -> String {
+fn about_nodes(cx: &Context<'_>, nodes: usize, count: usize, bytes: usize) -> String {
     // In hundredths, truncated.
     let Some(average) = (count * 100).checked_div(nodes) else { return String::new() };
     let settings = cx.node.settings();
@@ -126,7 +126,8 @@ pub(super) fn object(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult
             ListRef::Large(quick) => (quick.node_count(), list.len(), quick.plain_bytes()),
             ListRef::Packed(_) => (0, 0, 0),
         });
-        line += &about_nodes(cx, settled.unwrap_or_default());
+        let (nodes, count, bytes) = settled.unwrap_or_default();
+        line += &about_nodes(cx, nodes, count, bytes);
     }
     cx.reply.simple(line);
     Ok(())

@@ -236,7 +236,7 @@ fn info(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     } else {
         let request = args.request();
         summed.insert(0, request.argument(0));
-        cx.gather(request, (Reach::AllPrimaries, &summed), move |replies| {
+        cx.gather(request, Reach::AllPrimaries, &summed, move |replies| {
             totals::merge(&text, &replies)
         });
     }

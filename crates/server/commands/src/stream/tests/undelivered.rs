@@ -20,7 +20,9 @@ fn payload(dialect: rdb::Dialect) -> Vec<u8> {
         stream.insert(id(ms), &[b"f", b"v"], limits).unwrap();
         stream.mark_undelivered(b"g", id(ms));
     }
-    let blocks = stream.listpacks().map(|(first, listpack)| ((first.ms, first.seq), listpack));
+    let blocks = stream
+        .listpacks()
+        .map(|(first, listpack)| (rdb::StreamId { ms: first.ms, seq: first.seq }, listpack));
     let image = StreamImage { blocks: blocks.collect(), ..stream_rest(&stream) };
     let mut encoder = Encoder::new(false).with_dialect(dialect);
     rdb::payload::dump(&mut encoder, SavedValue::Stream(Cow::Owned(image)))

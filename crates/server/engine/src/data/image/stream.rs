@@ -22,12 +22,12 @@ const UNNAMED_CONSUMER: &[u8] = b"";
 /// Valkey load it as a pending entry that any consumer can claim.
 const UNDELIVERED_AT: Millis = Millis(1);
 
-const fn pair(id: StreamId) -> (u64, u64) {
-    (id.ms, id.seq)
+const fn saved_id(id: StreamId) -> rdb::StreamId {
+    rdb::StreamId { ms: id.ms, seq: id.seq }
 }
 
-const fn id_of((ms, seq): (u64, u64)) -> StreamId {
-    StreamId::new(ms, seq)
+const fn id_of(id: rdb::StreamId) -> StreamId {
+    StreamId::new(id.ms, id.seq)
 }
 
 /// The blocks of a stream that is being loaded.
@@ -39,7 +39,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    pub(super) fn add(&mut self, blocks: Vec<((u64, u64), Vec<u8>)>) {
+    pub(super) fn add(&mut self, blocks: Vec<(rdb::StreamId, Vec<u8>)>) {
         for (first, pack) in blocks {
             let pushed = if self.rest.is_empty() {
                 self.stream.push_block(id_of(first), pack)
@@ -115,7 +115,7 @@ fn build_producers(image: &StreamProducers) -> WithRepair<Producers> {
 fn producers_image(state: &Producers) -> StreamProducers {
     let producers = state.iter(0).map(|(name, messages)| StreamProducer {
         name: name.to_vec(),
-        messages: messages.map(|(message, id)| (message.to_vec(), pair(id))).collect(),
+        messages: messages.map(|(message, id)| (message.to_vec(), saved_id(id))).collect(),
     });
     let producers = producers.filter(|producer| !producer.messages.is_empty()).collect();
     let Window { duration_s, messages_max } = state.window();
@@ -200,11 +200,11 @@ fn restore_released(built: &mut Group, image: &StreamGroup) {
 
 fn group_image(stream: &Stream, name: &[u8], group: &Group) -> StreamGroup {
     let pending = group.pending().iter().map(|(&id, pending)| StreamPending {
-        id: pair(id),
+        id: saved_id(id),
         delivered_at: Millis(pending.delivered_at_ms),
         deliveries: pending.deliveries,
     });
-    let undelivered: Vec<_> = stream.undelivered(group).map(pair).collect();
+    let undelivered: Vec<_> = stream.undelivered(group).map(saved_id).collect();
     let marks = undelivered.iter().map(|&id| StreamPending {
         id,
         delivered_at: UNDELIVERED_AT,
@@ -214,15 +214,15 @@ fn group_image(stream: &Stream, name: &[u8], group: &Group) -> StreamGroup {
         name: name.to_vec(),
         seen_at: Millis(consumer.seen_at_ms()),
         active_at: consumer.active_at_ms.map(Millis),
-        pending: consumer.pending().iter().copied().map(pair).collect(),
+        pending: consumer.pending().iter().copied().map(saved_id).collect(),
     });
     StreamGroup {
         name: name.to_vec(),
-        last_id: pair(group.last_id),
+        last_id: saved_id(group.last_id),
         entries_read: group.entries_read,
         pending: pending.chain(marks).collect(),
         consumers: consumers.collect(),
-        released: group.released().into_iter().map(pair).chain(undelivered).collect(),
+        released: group.released().into_iter().map(saved_id).chain(undelivered).collect(),
     }
 }
 
@@ -232,9 +232,9 @@ pub fn rest(stream: &Stream) -> StreamImage {
     StreamImage {
         blocks: Vec::new(),
         len: stream.len(),
-        last_id: pair(stream.last_id),
-        first_id: pair(stream.first_id()),
-        max_deleted_id: pair(stream.max_deleted_id),
+        last_id: saved_id(stream.last_id),
+        first_id: saved_id(stream.first_id()),
+        max_deleted_id: saved_id(stream.max_deleted_id),
         entries_added: stream.entries_added,
         is_counted: true,
         groups: groups.collect(),
@@ -247,7 +247,7 @@ impl Image for Stream {
     where
         Self: 'a,
     {
-        let blocks = stream.listpacks().map(|(first, listpack)| (pair(first), listpack));
+        let blocks = stream.listpacks().map(|(first, listpack)| (saved_id(first), listpack));
         SavedValue::Stream(Cow::Owned(StreamImage { blocks: blocks.collect(), ..rest(stream) }))
     }
 

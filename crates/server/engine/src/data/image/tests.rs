@@ -161,7 +161,7 @@ fn stream_continues_below_deleted_ids() {
         _ => panic!("a stream"),
     };
     let mut lowered = image(&stream);
-    lowered.last_id = (5, 0);
+    lowered.last_id = rdb::StreamId { ms: 5, seq: 0 };
     let (mut built, repaired) = super::stream::build(Blocks::default(), lowered).unwrap();
     assert_eq!(repaired, None);
     built.add(values::stream::StreamId::new(6, 0), words, limits).unwrap();
@@ -192,10 +192,12 @@ fn inconsistent_stream_is_repaired() {
     type Change = fn(&mut rdb::StreamImage);
     let rows: [(Repair, Change); 8] = [
         (Repair::Length, |image| image.len = 12),
-        (Repair::Order, |image| image.last_id = (8, 9)),
+        (Repair::Order, |image| image.last_id = rdb::StreamId { ms: 8, seq: 9 }),
         (Repair::Order, |image| image.blocks.reverse()),
         (Repair::Order, |image| image.blocks.extend(image.blocks.clone())),
-        (Repair::Pending, |image| image.groups[0].consumers[1].pending.insert(0, (1, 0))),
+        (Repair::Pending, |image| {
+            image.groups[0].consumers[1].pending.insert(0, rdb::StreamId { ms: 1, seq: 0 });
+        }),
         (Repair::Consumers, |image| {
             let again = image.groups[0].consumers.clone();
             image.groups[0].consumers.extend(again);

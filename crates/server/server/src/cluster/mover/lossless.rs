@@ -33,7 +33,7 @@ pub(super) fn migrate(shared: &Shared, task: MigrationTask) -> Result<(), Migrat
     let exclusive = shared.node.data().keyspace().global_lock.exclusive();
     mover.carry_on(Phase::Holding)?;
     let released =
-        ledger(shared, tenure)?.released(name, (shard, mover.task.target), &mover.task.slots);
+        ledger(shared, tenure)?.released(name, shard, mover.task.target, &mover.task.slots);
     let released = released.ok_or(MigrationError::SlotsLost)?;
     shared.advance(name, Phase::Granted)?;
     shared.node.append_ledger(&exclusive, &released);

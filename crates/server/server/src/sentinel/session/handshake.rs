@@ -34,7 +34,7 @@ enum HandshakeError {
 }
 
 /// Authenticates the session as `user` if the password is correct.
-fn log_in(request: &mut Request<'_>, (user, given): (&[u8], &[u8])) -> Result<(), HandshakeError> {
+fn log_in(request: &mut Request<'_>, user: &[u8], given: &[u8]) -> Result<(), HandshakeError> {
     let Request { session, accounts, name, .. } = request;
     if !accounts.log_in(session, name, user, given) {
         return Err(HandshakeError::WrongPassword);
@@ -45,8 +45,8 @@ fn log_in(request: &mut Request<'_>, (user, given): (&[u8], &[u8])) -> Result<()
 pub(super) fn auth(request: &mut Request<'_>) -> Verdict {
     let result = match request.args {
         [_] if request.accounts.needs_no_password() => Err(HandshakeError::NoPassword),
-        [given] => log_in(request, (acl::DEFAULT, given)),
-        [user, given] => log_in(request, (user, given)),
+        [given] => log_in(request, acl::DEFAULT, given),
+        [user, given] => log_in(request, user, given),
         _ => Err(HandshakeError::Syntax),
     };
     match result {
@@ -58,7 +58,7 @@ pub(super) fn auth(request: &mut Request<'_>) -> Verdict {
 
 pub(super) fn hello(request: &mut Request<'_>) -> Verdict {
     match agreed(request) {
-        Ok(agreed) => reply_to_hello(request, agreed),
+        Ok((protocol, name)) => reply_to_hello(request, protocol, name),
         Err(error) => request.out.error(error.to_string()),
     }
     Verdict::Done
@@ -97,8 +97,8 @@ fn agreed(request: &mut Request<'_>) -> Result<(Protocol, Option<Vec<u8>>), Hand
             _ => return Err(HandshakeError::Option(printable(option))),
         }
     }
-    if let Some(credentials) = credentials {
-        log_in(request, credentials)?;
+    if let Some((user, given)) = credentials {
+        log_in(request, user, given)?;
     }
     if request.accounts.is_locked_out(request.session) {
         return Err(HandshakeError::Unauthenticated);
@@ -106,7 +106,7 @@ fn agreed(request: &mut Request<'_>) -> Result<(Protocol, Option<Vec<u8>>), Hand
     Ok((protocol, name))
 }
 
-fn reply_to_hello(request: &mut Request<'_>, (protocol, name): (Protocol, Option<Vec<u8>>)) {
+fn reply_to_hello(request: &mut Request<'_>, protocol: Protocol, name: Option<Vec<u8>>) {
     let Request { session, out, .. } = request;
     session.protocol = protocol;
     session.name = name.unwrap_or_else(|| std::mem::take(&mut session.name));

@@ -83,8 +83,8 @@ fn there_and_back(context: &CaseContext, mut source: Side, target: &Side, method
     let traffic = Traffic::new(source.port());
     let written = thread::scope(|scope| {
         let writer = scope.spawn(|| traffic.write(&families));
-        let moved = move_in(&tool, &traffic, (&mut source, target), method)
-            .and_then(|()| move_back(&tool, &traffic, (&source, target)));
+        let moved = move_in(&tool, &traffic, &mut source, target, method)
+            .and_then(|()| move_back(&tool, &traffic, &source, target));
         traffic.stop();
         let written = writer.join().map_err(|_| Failure::new("the writer panicked"))?;
         match (moved, written) {
@@ -104,7 +104,8 @@ fn there_and_back(context: &CaseContext, mut source: Side, target: &Side, method
 fn move_in(
     tool: &Tool,
     traffic: &Traffic,
-    (source, target): (&mut Side, &Side),
+    source: &mut Side,
+    target: &Side,
     method: &str,
 ) -> Outcome {
     traffic.await_writes()?;
@@ -148,7 +149,7 @@ fn move_in(
     tool.run("copy", &[])?.require_error("the cutover is complete")
 }
 
-fn move_back(tool: &Tool, traffic: &Traffic, (source, target): (&Side, &Side)) -> Outcome {
+fn move_back(tool: &Tool, traffic: &Traffic, source: &Side, target: &Side) -> Outcome {
     let mut rollback = tool.start("rollback", &["--max-load", "1"])?;
     rollback.await_event("copying")?;
     rollback.kill();

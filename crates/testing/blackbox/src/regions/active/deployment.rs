@@ -63,7 +63,7 @@ pub(super) struct Regions {
 impl Regions {
     /// Starts two servers with the configuration of the production guide.
     pub(super) fn pair(program: &Program, name: &str) -> Outcome<Regions> {
-        Regions::start(program, name, (2, 1), |_, peers| {
+        Regions::start(program, name, 2, 1, |_, peers| {
             let port =
                 peers.iter().flat_map(|(_, ports)| ports).map(u16::to_string).collect::<String>();
             vec!["active-replica yes".to_owned(), format!("replicaof 127.0.0.1 {port}")]
@@ -72,7 +72,7 @@ impl Regions {
 
     /// Starts three regions of a primary, a replica and a sentinel each, with clocks that differ by up to 5 s.
     pub(super) fn groups(program: &Program, name: &str) -> Outcome<Regions> {
-        Regions::start(program, name, (3, 2), |region, peers| {
+        Regions::start(program, name, 3, 2, |region, peers| {
             named(region, peers, &[&format!("debug-clock-offset {}", region * 2_500)])
         })
     }
@@ -84,13 +84,14 @@ impl Regions {
         count: usize,
         settings: &[&str],
     ) -> Outcome<Regions> {
-        Regions::start(program, name, (count, 1), |region, peers| named(region, peers, settings))
+        Regions::start(program, name, count, 1, |region, peers| named(region, peers, settings))
     }
 
     fn start(
         program: &Program,
         name: &str,
-        (count, size): (usize, u16),
+        count: usize,
+        size: u16,
         settings: impl Fn(usize, &[(usize, Vec<u16>)]) -> Vec<String>,
     ) -> Outcome<Regions> {
         let directory = workspace::scratch(name)?;

@@ -52,8 +52,8 @@ impl World {
     }
 
     /// Drops the operations that `from` has not delivered to `to`, which then needs a full sync.
-    fn overflow(&mut self, (from, to): (u64, u64)) {
-        self.disconnect((from, to));
+    fn overflow(&mut self, from: u64, to: u64) {
+        self.disconnect(from, to);
         let primary = self.primaries.get_mut(&from).unwrap();
         primary.site.limits = Space { memory: 0, disk: 0 };
         let now = primary.now(self.step);
@@ -77,7 +77,7 @@ fn an_edit_converges_with_a_deletion_that_arrives_in_a_full_sync() {
     world.partitions.insert((1, 0));
     world.write(deleter, workload::delete);
     world.write(editor, |key| workload::append(key, b'b'));
-    world.overflow((deleter, editor));
+    world.overflow(deleter, editor);
     world.settle();
     assert_eq!(world.run().violation, None);
 }
@@ -93,11 +93,11 @@ fn a_proposed_value_that_a_full_sync_replaces_is_sent_again() {
             world.advance();
             [(one, other), (other, one)].into_iter().find(|link| world.has_proposed_value(link.0))
         });
-        let link = link.expect("a region has proposed its value");
-        world.overflow(link);
+        let (from, to) = link.expect("a region has proposed its value");
+        world.overflow(from, to);
         // A new site deletes records later, so it still knows of its proposal when the other region repeats its own.
         (0..delay).for_each(|_| world.advance());
-        let proposer = world.primaries.get_mut(&link.0).unwrap();
+        let proposer = world.primaries.get_mut(&from).unwrap();
         let now = proposer.now(world.step);
         proposer.restart_site(1, world.limits, now);
         assert_eq!(world.run().violation, None, "delay {delay}");
@@ -119,9 +119,9 @@ fn a_region_that_rejoins_from_two_shards_retains_its_writes() {
         let rejoining = world.start_empty(1, 0..SLOTS);
         // The failures divide the first full sync into several frames.
         world.primaries.get_mut(&first).unwrap().store.failures = Some(Random::from_seed(seed));
-        (0..3).for_each(|_| world.transfer((first, rejoining)));
+        (0..3).for_each(|_| world.transfer(first, rejoining));
         world.write(rejoining, add(1));
-        world.transfer((second, rejoining));
+        world.transfer(second, rejoining);
         world.write(rejoining, add(2));
         world.primaries.get_mut(&first).unwrap().store.failures = None;
         world.settle();
@@ -135,14 +135,14 @@ fn two_regions_whose_backlogs_have_overflowed_do_not_hold_their_clients_at_once(
     let mut world = World::scripted(1);
     let [one, other] = [0, 1].map(|region| world.start_empty(region, 0..SLOTS));
     world.settle();
-    for (field, link) in [(0, (one, other)), (1, (other, one))] {
+    for (field, (from, to)) in [(0, (one, other)), (1, (other, one))] {
         // Each key fills a frame, so that both full syncs are still being sent when their first frames arrive.
         for slot in SLOT..DOCUMENT_KEY {
             let name = Tag::Field.with(&[field]);
             let value = vec![b'v'; 64 << 10];
-            world.write_to(link.0, slot, |key| workload::assign(key, &name, &value));
+            world.write_to(from, slot, |key| workload::assign(key, &name, &value));
         }
-        world.overflow(link);
+        world.overflow(from, to);
     }
     for _ in 0..2 * SETTLE_STEPS {
         world.advance();

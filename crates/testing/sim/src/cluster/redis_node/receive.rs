@@ -50,7 +50,7 @@ impl RedisNode {
         }
         match body {
             Body::Heartbeat { kind, gossip, .. } => {
-                self.process_heartbeat(now, link, &header, (kind, gossip));
+                self.process_heartbeat(now, link, &header, kind, gossip);
             }
             Body::Fail(failed) if is_known => {
                 if let Some(peer) = self.peers.get_mut(&failed).filter(|peer| peer.failed.is_none())
@@ -89,7 +89,8 @@ impl RedisNode {
         now: Millis,
         link: LinkId,
         header: &Header,
-        (kind, gossip): (Heartbeat, Vec<Gossip>),
+        kind: Heartbeat,
+        gossip: Vec<Gossip>,
     ) {
         let id = header.sender;
         let mut is_known = self.peers.get(&id).is_some_and(|peer| peer.handshake.is_none());

@@ -62,7 +62,7 @@ impl Call<'_> {
                 self.write_address(remote, out, len)?;
             }
             (libc::SYS_setsockopt, [descriptor, level, name, value, ..]) => {
-                self.set_option(descriptor, (level as i32, name as i32), value)?;
+                self.set_option(descriptor, level as i32, name as i32, value)?;
             }
             (libc::SYS_getsockopt, [descriptor, level, name, out, ..])
                 if (level as i32, name as i32) == (libc::SOL_SOCKET, libc::SO_ERROR) =>
@@ -124,10 +124,10 @@ impl Call<'_> {
     }
 
     /// Sets a timeout. The other options only tune a real network.
-    fn set_option(&mut self, descriptor: u64, option: (i32, i32), value: u64) -> Answer<()> {
+    fn set_option(&mut self, descriptor: u64, level: i32, name: i32, value: u64) -> Answer<()> {
         let tracee = self.tracee;
         let socket = self.socket(descriptor)?;
-        let timeout = match option {
+        let timeout = match (level, name) {
             (libc::SOL_SOCKET, libc::SO_RCVTIMEO | libc::SO_RCVTIMEO_NEW) => {
                 &mut socket.receive_timeout
             }

@@ -118,8 +118,10 @@ fn read_settings(
         group.sentinel_settings.push((setting.into(), value.unwrap_or_else(|| default.into())));
     }
     let file = format!("{path}.additionalSentinelConfig");
-    let lines =
-        config::additional(fields, &file, related)?.into_iter().map(without_group).collect();
+    let lines = config::additional(fields, &file, related)?
+        .into_iter()
+        .map(|(name, value)| without_group(name, value))
+        .collect();
     let lines = settings::allowed(fields, &file, lines)?;
     for (name, value) in settings::for_sentinels(fields, &file, lines)? {
         if GLOBAL.contains(&name.as_str()) || name == "monitor" {
@@ -136,7 +138,7 @@ fn read_settings(
 }
 
 /// Converts `sentinel OPTION GROUP VALUE` to `OPTION VALUE`.
-fn without_group((name, value): (String, String)) -> (String, String) {
+fn without_group(name: String, value: String) -> (String, String) {
     let mut words = value.split_whitespace();
     let Some(option) = words.next().filter(|_| name.eq_ignore_ascii_case("sentinel")) else {
         return (name, value);
