@@ -1,8 +1,8 @@
 //! `cargo xtask tidy`: checks the repository rules that the compiler does not.
 //!
 //! It checks dependencies between crates (`layers.toml`), dependency cycles within crates, file and function lengths,
-//! packed tuples, file headers, banned words, unused settings, Markdown links and formatting. Each check reports all its
-//! findings, so one run shows everything that needs fixing.
+//! module style, packed tuples, file headers, banned words, unused settings, Markdown links and formatting. Each check
+//! reports all its findings, so one run shows everything that needs fixing.
 
 mod cycles;
 mod dependencies;
@@ -10,6 +10,7 @@ mod layers;
 mod length;
 mod links;
 mod modes;
+mod modules;
 mod settings;
 mod tuples;
 mod words;
@@ -41,6 +42,7 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     verdicts.findings("tidy: layers", &layers::check()?);
     verdicts.findings("tidy: dependency cycles", &cycles::check(&files));
     verdicts.findings("tidy: modes", &modes::check(&files));
+    verdicts.findings("tidy: module style", &modules::check(&files));
     verdicts.findings("tidy: file length", &length::files(&files));
     verdicts.findings("tidy: function length", &length::functions(&files));
     verdicts.findings("tidy: tuples", &tuples::check(&files));

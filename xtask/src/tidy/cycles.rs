@@ -34,7 +34,7 @@ fn module_of(name: &str) -> Option<(&str, Path)> {
     if path.iter().any(|part| part == "tests") {
         return None;
     }
-    path.pop_if(|last| ["lib", "main", "mod"].contains(&last.as_str()));
+    path.pop_if(|last| ["lib", "main"].contains(&last.as_str()));
     Some((name, path))
 }
 
