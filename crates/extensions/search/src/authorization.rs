@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::index::Index;
 use crate::schema::definition::Definition;
 use engine::args::Request;
-use engine::connections::key_read::KeyPermissions;
+use engine::users::key_read::KeyPermissions;
 use engine::{Context, Node};
 use keyspace::DbId;
 

@@ -17,7 +17,7 @@ use base::lock::{Mutex, Rank};
 use conf::Settings;
 use engine::Node;
 use engine::budget::Uncounted;
-use engine::connections::login::{Identity, Login};
+use engine::users::login::{Identity, Login};
 use std::sync::{Arc, Weak};
 
 /// The number of rows per read, unless COUNT is given.

@@ -3,7 +3,7 @@
 use crate::index::segment::Segment;
 use engine::Node;
 use engine::connections::fan_out::Coverage;
-use engine::connections::key_read::KeyPermissions;
+use engine::users::key_read::KeyPermissions;
 
 pub(crate) struct Scope {
     pub(crate) coverage: Coverage,

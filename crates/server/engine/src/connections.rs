@@ -1,7 +1,5 @@
-//! The client connections of a node: their users, subscriptions and waits, and the event loops that own them.
+//! The client connections of a node: their subscriptions and waits, and the event loops that own them.
 
-pub mod accounts;
-pub mod acl_request;
 pub mod blocking;
 pub mod catalog_exchange;
 pub mod client;
@@ -9,15 +7,12 @@ pub mod copies;
 mod coverage;
 pub mod fan_out;
 pub mod frame;
-pub mod key_read;
-pub mod login;
 pub mod loops;
 pub mod mailbox;
 pub mod maintenance;
 pub mod monitor;
 pub mod pollers;
 pub mod pubsub;
-pub mod replicated_users;
 pub mod resubscription;
 pub mod session;
 pub(crate) mod session_cleanup;
@@ -25,14 +20,9 @@ pub mod slow_commands;
 pub mod tracking;
 pub mod transaction;
 mod turns;
-mod uncommitted_users;
-pub mod user_definitions;
-pub mod user_exchange;
-pub mod user_readiness;
-pub mod users;
 pub mod write_marks;
 
-use accounts::Accounts;
+use crate::users::accounts::Accounts;
 use blocking::Waiters;
 use client::registry::Clients;
 use client::{ClientInfo, Origin};

@@ -15,13 +15,13 @@ pub(crate) use lossless::needs_primary;
 
 use crate::args::{OwnedRequest, Request};
 use crate::command::{CommandEntry, Scope};
-use crate::connections::accounts;
 use crate::connections::client::{Class, ClientFlag};
 use crate::connections::session::Session;
 use crate::data::slots::{self, Slots};
 use crate::error::CommandError;
 use crate::node::Node;
 use crate::role::pause::Extent;
+use crate::users::accounts;
 use acl::Context;
 use base::HELLO_CHANNEL;
 use keyspace::Slot;

@@ -41,6 +41,7 @@ pub mod scripts;
 pub mod services;
 pub mod telemetry;
 pub mod tiering;
+pub mod users;
 mod waker;
 
 pub use args::{Args, Request};

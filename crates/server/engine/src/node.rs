@@ -6,7 +6,6 @@
 use crate::changes::ClientAccess;
 use crate::command::{Command, CommandTable};
 use crate::connections::Connections;
-use crate::connections::accounts::Accounts;
 use crate::connections::loops::SPARE_THREADS_MAX;
 use crate::connections::mailbox::Mailbox;
 use crate::data::Data;
@@ -27,6 +26,7 @@ use crate::role::fence::Fence;
 use crate::scripts::Scripts;
 use crate::services::Services;
 use crate::telemetry::{Telemetry, access_flags};
+use crate::users::accounts::Accounts;
 use activeactive::Journal;
 use base::RunId;
 use base::disk::{Disk, SystemDisk};

@@ -4,7 +4,7 @@ use crate::settings;
 use base::{HostPort, Millis, Offset, RunId};
 use engine::Node;
 use engine::connections::mailbox::Urgency;
-use engine::connections::user_readiness::Stage;
+use engine::users::readiness::Stage;
 use keyspace::{Exclusive, Shard};
 use persist::snapshot::Dataset;
 use psync::replica::Resume;

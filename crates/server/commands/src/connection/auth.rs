@@ -2,8 +2,8 @@
 
 use cluster::InternalSecret;
 use engine::connections::session::MigrationLink;
-use engine::connections::user_readiness::Stage;
 use engine::context::Outcome;
+use engine::users::readiness::Stage;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape, Secrets};
 

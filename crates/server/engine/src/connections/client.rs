@@ -6,9 +6,9 @@ pub mod line;
 pub mod registry;
 pub mod totals;
 
-use crate::connections::login::Login;
 use crate::connections::write_marks::WriteMarks;
 use crate::telemetry::counter::LocalCounter;
+use crate::users::login::Login;
 use base::Millis;
 use base::lock::{Mutex, Rank};
 use conf::ClassLimit;

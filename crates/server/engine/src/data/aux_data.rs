@@ -1,13 +1,13 @@
 //! The part of a dataset that is not keys: function libraries, replicated users, the records of lossless mode, the journal, and the auxiliary data of extensions and
 //! of unknown modules. Saves, loads and full syncs handle all of it through [`AuxData`].
 
-use crate::connections::replicated_users::{self, Records};
 use crate::definitions::{self, records::DefinitionState};
 use crate::extension_state::{ExtensionAux, PrivateAux};
 use crate::journal::{FileSpool, SavedJournal};
 use crate::node::Node;
 use crate::role::lossless;
 use crate::scripts::functions::Libraries;
+use crate::users::replicated::{self, Records};
 use rdb::{Item, ModuleData, StringRef, Writer};
 use scripting::LibraryError;
 use std::io;
@@ -45,7 +45,7 @@ impl AuxData {
             Item::Aux { key, value } if key.starts_with(PRIVATE_FIELD_PREFIX) => {
                 self.private.push((key, Arc::new(value)));
             }
-            Item::Aux { key, value } if key == replicated_users::FIELD => {
+            Item::Aux { key, value } if key == replicated::FIELD => {
                 Arc::make_mut(&mut self.users).add_field(&value);
             }
             Item::Aux { key, value } if key == lossless::Records::FIELD => {
@@ -82,7 +82,7 @@ impl AuxData {
         let mut records = self.extensions.iter().filter(|data| !data.follows_keys());
         records.try_for_each(|data| writer.extension_aux(data))?;
         for record in self.users.triples() {
-            writer.aux(replicated_users::FIELD, StringRef::Bytes(&record.join(&b' ')))?;
+            writer.aux(replicated::FIELD, StringRef::Bytes(&record.join(&b' ')))?;
         }
         for record in self.lossless.encode() {
             writer.aux(lossless::Records::FIELD, StringRef::Bytes(record.as_bytes()))?;
@@ -149,7 +149,7 @@ impl Node {
     /// Replaces the data other than keys. The caller has exclusive access and holds no shard lock.
     pub fn set_aux_data(&self, data: AuxData) {
         self.scripts().functions().replace(Arc::unwrap_or_clone(data.libraries));
-        crate::connections::users::replace_records(self, &data.users);
+        crate::users::changes::replace_records(self, &data.users);
         self.role().lossless().set_records(data.lossless);
         data.journal.restore(self);
         self.definitions().replace(data.definitions);

@@ -1,11 +1,11 @@
 //! A forwarded request that blocks its connection, and runs in rounds.
 
 use super::part::{Part, Reply};
-use crate::connections::accounts::refusal;
 use crate::connections::blocking::Waiter;
 use crate::connections::client::{ClientFlag, ClientInfo};
 use crate::node::Node;
 use crate::telemetry::stats::LoopStats;
+use crate::users::accounts::refusal;
 use acl::Context;
 use base::Millis;
 use keyspace::Slot;

@@ -3,9 +3,9 @@
 //! Health checks always pass, because sentinels and supervisors must see the node's state.
 
 use super::{Admission, FENCED};
-use crate::connections::user_readiness::Stage;
 use crate::error::CommandError;
 use crate::node::Node;
+use crate::users::readiness::Stage;
 use base::HELLO_CHANNEL;
 use spec::{Channels, Flag};
 

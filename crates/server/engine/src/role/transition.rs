@@ -6,9 +6,9 @@
 use super::state::{Actor, Event, LocalRole, RoleError, State};
 use crate::connections::mailbox::Answer;
 use crate::connections::maintenance::Notice;
-use crate::connections::user_readiness::Stage;
 use crate::node::Node;
 use crate::services::SaveIdentityError;
+use crate::users::readiness::Stage;
 use base::{Millis, Offset};
 use keyspace::Exclusive;
 use oplog::Mode;

@@ -13,9 +13,9 @@
 
 use crate::peer::{Login, Peer};
 use engine::connections::client::ClientFlag;
-use engine::connections::login::Identity;
 use engine::connections::tracking::flag;
 use engine::forwarding::LinkKind;
+use engine::users::login::Identity;
 use engine::{Node, Session};
 use keyspace::DbId;
 use resp::reply::Protocol;

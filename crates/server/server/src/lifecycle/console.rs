@@ -80,7 +80,7 @@ impl Console {
         request: &Request,
         arguments: &[&[u8]],
         db: u32,
-        check: impl Fn(&User, engine::connections::acl_request::AclRequest<'_>) -> bool,
+        check: impl Fn(&User, engine::users::acl_request::AclRequest<'_>) -> bool,
     ) -> bool {
         let name =
             request.login.as_ref().map(|(name, _)| name.as_bytes()).filter(|name| !name.is_empty());

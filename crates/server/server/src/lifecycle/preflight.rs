@@ -6,8 +6,8 @@ use super::{PreparedConfig, at_rest, sentinel_mode, tier, users};
 use crate::tls::Tls;
 use crate::{cluster, sentinel};
 use encryption::EncryptedDisk;
-use engine::connections::accounts::Accounts;
 use engine::role::fence::Fence;
+use engine::users::accounts::Accounts;
 use std::path::Path;
 use std::sync::Arc;
 

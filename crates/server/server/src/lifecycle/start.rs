@@ -25,11 +25,11 @@ use base::HostPort;
 use base::disk::Disk;
 use base::thread::{self, OnPanic};
 use conf::Settings;
-use engine::connections::accounts::Accounts;
 use engine::process::placement::{Slices, place};
 use engine::role::fence::Fence;
 use engine::role::lossless::Records;
 use engine::role::{Actor, LocalRole};
+use engine::users::accounts::Accounts;
 use engine::{CommandTable, Node, NodeConfig};
 use net::{LoopHandle, Loops};
 use persist::append_only;
@@ -334,7 +334,7 @@ fn load_and_activate(
         let handle = cluster::start(Arc::clone(node), cluster);
         let handle = handle.map_err(StartError::cannot("join the cluster"))?;
         let _only_here = running.cluster.set(handle);
-        engine::connections::user_exchange::start(node)
+        engine::users::exchange::start(node)
             .map_err(StartError::cannot("start the thread that distributes users"))?;
     }
     let has_own_lease = node.settings().cluster_enabled.get() || node.settings().lossless.get();

@@ -7,8 +7,8 @@ use acl::{Commands, ConfigLines, RuleContext, SetError, Users};
 use base::disk::SystemDisk;
 use conf::{ForeignLine, LoadError, Loaded, Settings};
 use engine::command::CommandTable;
-use engine::connections::accounts::Accounts;
 use engine::extension::Registry;
+use engine::users::accounts::Accounts;
 use std::sync::Arc;
 
 /// Returns the `role` and `user` lines.

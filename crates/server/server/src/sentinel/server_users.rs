@@ -8,9 +8,9 @@ use super::users::AclRequest;
 use acl::User;
 use base::HELLO_CHANNEL;
 use conf::Settings;
-use engine::connections::accounts::Accounts;
-use engine::connections::login::Credential;
-use engine::connections::user_readiness::Stage;
+use engine::users::accounts::Accounts;
+use engine::users::login::Credential;
+use engine::users::readiness::Stage;
 use std::sync::Arc;
 
 /// Commands that change nothing outside the connection and reveal neither secrets nor the servers' INFO.

@@ -11,7 +11,7 @@ use acl::{
 };
 use base::clock;
 use base::disk::SystemDisk;
-use engine::connections::login::Credential;
+use engine::users::login::Credential;
 use resp::Writer;
 use spec::CommandSpec;
 use std::path::Path;

@@ -3,9 +3,9 @@
 //!
 //! Source: Valkey documentation, "CLIENT LIST", "CLIENT KILL" (9.0).
 
-use engine::connections::accounts::Accounts;
 use engine::connections::client::line::flags;
 use engine::connections::client::{Class, ClientFlag, ClientInfo};
+use engine::users::accounts::Accounts;
 use engine::{Args, CommandError};
 use spec::Arg;
 use std::collections::HashSet;

@@ -3,11 +3,12 @@
 use super::{ADMIN, users};
 use crate::connection::client;
 use acl::Users;
-use engine::connections::replicated_users::Records;
-use engine::connections::user_definitions::rules_of;
-use engine::connections::{catalog_exchange, user_exchange};
+use engine::connections::catalog_exchange;
 use engine::context::Outcome;
 use engine::gates::{self, Admission, Verdict};
+use engine::users::definitions::rules_of;
+use engine::users::exchange;
+use engine::users::replicated::Records;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
 use resp::reply::Writer;
@@ -87,7 +88,7 @@ fn commit(cx: &mut Context<'_>, changes: &Records, is_remote: bool) {
     if changes.is_empty() {
         return;
     }
-    for client in engine::connections::users::apply_records(cx.node, changes, is_remote) {
+    for client in engine::users::changes::apply_records(cx.node, changes, is_remote) {
         client::close(cx, &client);
     }
     cx.effects.changed_silently();
@@ -97,17 +98,14 @@ fn commit(cx: &mut Context<'_>, changes: &Records, is_remote: bool) {
 
 /// Sends `reply`, in a cluster once all shards have the change.
 fn finish(cx: &mut Context<'_>, args: &Args<'_>, reply: &Value) {
-    let has_peers = user_exchange::has_peers(cx.node);
+    let has_peers = exchange::has_peers(cx.node);
     if has_peers && cx.may_block() && !matches!(cx.outcome, Outcome::Close) {
         let mut encoded = Vec::new();
         Writer::new(&mut encoded, resp::Protocol::Resp2).value(reply);
-        return user_exchange::distribute(
-            cx.node,
-            Some((cx.answer_later(args.request()), encoded)),
-        );
+        return exchange::distribute(cx.node, Some((cx.answer_later(args.request()), encoded)));
     }
     if has_peers {
-        user_exchange::distribute(cx.node, None);
+        exchange::distribute(cx.node, None);
     }
     cx.reply.value(reply);
 }

@@ -4,8 +4,8 @@
 
 use super::{ADMIN, EXCLUSIVE, replicated, users};
 use acl::{SetError, Users, replies};
-use engine::connections::user_definitions::role_record_name;
 use engine::overrides::Kind;
+use engine::users::definitions::role_record_name;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use resp::Value;
 use spec::{Arg, CommandSpec, EndpointRoute, ReplyShape, Secrets};

@@ -131,7 +131,7 @@ pub(super) fn change(
     if replicated::is_enabled(cx) {
         return replicated::change(cx, args, names, edit);
     }
-    let (reply, to_close) = engine::connections::users::change(cx.node, names, exclusive, edit);
+    let (reply, to_close) = engine::users::changes::change(cx.node, names, exclusive, edit);
     for client in to_close {
         client::close(cx, &client);
     }
@@ -143,7 +143,7 @@ pub(super) fn change(
 pub(super) fn replace(cx: &mut Context<'_>, users: Users) {
     // The flags of these commands guarantee exclusive access.
     let Some(exclusive) = cx.exclusive else { return };
-    for client in engine::connections::users::replace(cx.node, users, exclusive) {
+    for client in engine::users::changes::replace(cx.node, users, exclusive) {
         client::close(cx, &client);
     }
 }

@@ -132,7 +132,7 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
             if let Some(exclusive) = cx.exclusive {
                 let rule_context = node.connections().accounts().rule_context();
                 // No user loses a permission, so no connection needs to be closed.
-                engine::connections::users::change(node, &[acl::DEFAULT], exclusive, |users| {
+                engine::users::changes::change(node, &[acl::DEFAULT], exclusive, |users| {
                     users.set_default_password(&settings.requirepass.get(), &rule_context);
                 });
             }

@@ -124,7 +124,7 @@ impl Identity {
 }
 
 /// The authentication state of a connection. Its event loop sets it on authentication, and user changes update it while
-/// no command runs ([`crate::connections::accounts`]).
+/// no command runs ([`crate::users::accounts`]).
 #[derive(Debug)]
 pub struct Login {
     access_level: AtomicU8,

@@ -1,4 +1,4 @@
-//! Converts between the records of [`super::replicated_users`] and the users and roles that they define.
+//! Converts between the records of [`super::replicated`] and the users and roles that they define.
 //!
 //! The record of a role is named with a prefix that no user name can contain. Records can arrive in any order, and a
 //! role may exist only in the configuration of another node. A role that a user has is therefore never absent: while it is

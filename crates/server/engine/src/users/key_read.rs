@@ -2,11 +2,11 @@
 
 use crate::args::{OwnedRequest, Request};
 use crate::command::CommandEntry;
-use crate::connections::acl_request::AclRequest;
 use crate::connections::client::ClientInfo;
-use crate::connections::login::Identity;
 use crate::context::Context;
 use crate::node::Node;
+use crate::users::acl_request::AclRequest;
+use crate::users::login::Identity;
 use acl::{Access, AccessCheck, Database, Denial};
 use keyspace::DbId;
 use std::sync::Arc;

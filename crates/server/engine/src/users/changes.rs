@@ -5,12 +5,12 @@
 //! As in Redis, a client stays logged in when its password changes. A login that this node accepted only because a
 //! replicated change had not arrived yet is checked again.
 
-use crate::connections::accounts::refusal;
 use crate::connections::client::{Class, ClientInfo};
 use crate::connections::mailbox::{Answer, Message};
-use crate::connections::replicated_users::Records;
-use crate::connections::user_definitions::describe;
 use crate::node::Node;
+use crate::users::accounts::refusal;
+use crate::users::definitions::describe;
+use crate::users::replicated::Records;
 use acl::{Context, User, Users};
 use base::{Millis, Offset};
 use keyspace::Exclusive;

@@ -1,13 +1,13 @@
-//! Exchanges the records of replicated users ([`super::replicated_users`]) between the primaries of a cluster.
+//! Exchanges the records of replicated users ([`super::replicated`]) between the primaries of a cluster.
 //!
 //! After a change, the `acl-cluster` thread exchanges records with every other shard, and then replies to the client.
 
-use super::catalog_exchange::{
+use super::readiness::Stage;
+use super::replicated::{PendingReply, Records};
+use crate::connections::catalog_exchange::{
     self, Cause, Exchange, ExchangeError, Primary, SharedCatalog, Task, peers,
 };
-use super::mailbox::Answer;
-use super::replicated_users::{PendingReply, Records};
-use super::user_readiness::Stage;
+use crate::connections::mailbox::Answer;
 use crate::node::Node;
 use resp::Value;
 use resp::reply::Writer;

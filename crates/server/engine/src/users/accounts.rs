@@ -1,14 +1,14 @@
 //! The ACL users of a node: authentication, permissions and the log of denials.
 //!
-//! The `acl` crate defines the rules. [`crate::connections::acl_request`] checks a request against them, and [`crate::connections::users`] applies
+//! The `acl` crate defines the rules. [`crate::users::acl_request`] checks a request against them, and [`crate::users::changes`] applies
 //! user changes to open connections.
 
 use crate::connections::client::ClientInfo;
 use crate::connections::client::line::describe;
-use crate::connections::login::Credential;
-use crate::connections::replicated_users::ReplicatedUsers;
-use crate::connections::user_readiness::UserReadiness;
 use crate::error::CommandError;
+use crate::users::login::Credential;
+use crate::users::readiness::UserReadiness;
+use crate::users::replicated::ReplicatedUsers;
 use acl::{
     Commands, ConfigLines, Context, Denial, DenialReason, Entry, Log, RuleContext, User, Users,
 };

@@ -4,11 +4,11 @@
 
 use crate::args::Request;
 use crate::command::CommandEntry;
-use crate::connections::accounts::Accounts;
 use crate::connections::client::ClientInfo;
 use crate::connections::session::Session;
 use crate::key_use::KeyUse;
 use crate::node::Node;
+use crate::users::accounts::Accounts;
 use acl::{Access, AccessCheck, Context, Database, Denial, DenialReason, Entry};
 use keyspace::DbId;
 use spec::{Channels, DatabaseUse, Flag, Positions};

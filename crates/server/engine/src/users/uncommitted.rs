@@ -3,8 +3,8 @@
 //! A voter applies such a change at once, so that a revocation never waits. A password that it adds is accepted only after
 //! the commit, because a failover can still undo the change.
 
-use super::client::ClientInfo;
-use super::replicated_users::Change;
+use super::replicated::Change;
+use crate::connections::client::ClientInfo;
 use crate::node::Node;
 use crate::role::barrier::{Hold, Release};
 use acl::User;

@@ -2,15 +2,15 @@
 //!
 //! Each user that was changed at run time has a record with its complete definition and a version. Records are written
 //! to the replication stream as `ACL MERGE` and to snapshots as auxiliary fields. Of two records for one user, the higher
-//! version wins, so merging is idempotent and the order does not matter; [`super::user_exchange`] relies on that.
+//! version wins, so merging is idempotent and the order does not matter; [`super::exchange`] relies on that.
 //!
 //! A record overrides the node's own definition of that user, from the configuration or the ACL file. That definition
 //! applies again if a full sync removes the record. All changes require exclusive access to the keyspace.
 //!
-//! Roles have records too, under the names that [`super::user_definitions`] gives them.
+//! Roles have records too, under the names that [`super::definitions`] gives them.
 
-use super::blocking::Waiter;
-use super::user_definitions::{define_all, is_role, rules_of};
+use super::definitions::{define_all, is_role, rules_of};
+use crate::connections::blocking::Waiter;
 use crate::role::barrier::Hold;
 use acl::{RuleContext, User, Users};
 use base::lock::{Mutex, Rank};

@@ -1,7 +1,7 @@
 //! Whether a node has its replicated users yet (`acl-replication`).
 //!
 //! Until then, logins are checked against the configured users, which the replicated ones may override. Such logins are
-//! limited by the [`Stage`], and [`super::users`] checks them again when the users arrive.
+//! limited by the [`Stage`], and [`super::changes`] checks them again when the users arrive.
 
 use super::login::Credential;
 use acl::User;
