@@ -4,7 +4,7 @@
 //! and help texts; their definitions contain that text and the names of their options.
 
 use crate::usage;
-use admin::{doctor, drill, plan, region, up};
+use admin::{active_passive, doctor, drill, plan, up};
 use clap::builder::ValueHint;
 use clap::{Arg, ArgAction, Command};
 use conf::Status;
@@ -115,7 +115,12 @@ pub(crate) fn root() -> Command {
         .subcommand_required(true)
         .subcommand(up::command())
         .subcommands(COMPATIBLE.iter().map(Compatible::command))
-        .subcommands([drill::command(), doctor::command(), plan::command(), region::command()])
+        .subcommands([
+            drill::command(),
+            doctor::command(),
+            plan::command(),
+            active_passive::command(),
+        ])
         .subcommands([migrate::command(), backup::command(), exporter::command()])
         .subcommand(
             Command::new("operator").about("Run the Kubernetes operator").long_about(OPERATOR),

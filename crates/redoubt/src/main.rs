@@ -9,7 +9,7 @@ mod definition;
 mod documents;
 mod usage;
 
-use admin::{doctor, drill, plan, region, up};
+use admin::{active_passive, doctor, drill, plan, up};
 use base::output::{print_error, print_output};
 use persist::check;
 use server::title;
@@ -134,7 +134,7 @@ fn main() -> ExitCode {
         Role::Drill => drill::run(&name, &rest),
         Role::Doctor => doctor::run(&name, &rest),
         Role::Plan => plan::run(&name, &rest),
-        Role::Region => region::run(&name, &rest),
+        Role::Region => active_passive::run(&name, &rest),
         Role::Migrate => migrate::run(&name, &rest),
         Role::Backup => backup::run(&name, &rest),
         Role::Exporter => exporter::run(&name, &rest),

@@ -11,7 +11,7 @@ use conf::{AppendFsync, Settings};
 use engine::connections::copies::Copies;
 use engine::connections::session::Blocked;
 use engine::context::Outcome;
-use engine::role::barrier::Watermark;
+use engine::role::barrier::PropagationLimit;
 use engine::{Args, Command, CommandResult, Context, Node};
 use net::{LoopHandle, Loops};
 use persist::append_only;
@@ -207,7 +207,7 @@ fn earlier_acknowledgements_end_a_wait() {
 fn held_replies_are_not_sent_when_the_event_loop_stops() {
     let _clock = exclusive_clock();
     let server = Server::start();
-    server.node.role().barrier().publish(Watermark::Appended, Some(Offset(0)));
+    server.node.role().barrier().publish(PropagationLimit::Appended, Some(Offset(0)));
     let mut writes = server.connect();
     let mut reads = server.connect();
     writes.write_all(b"set k v\r\n").unwrap();

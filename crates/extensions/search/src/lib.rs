@@ -20,6 +20,7 @@
     reason = "documents and positions are 32-bit numbers, and scores and statistics are approximate"
 )]
 
+mod active_active;
 mod aggregate;
 mod arguments;
 mod authorization;
@@ -39,7 +40,6 @@ mod page;
 mod purge;
 mod query;
 mod ranking;
-mod regions;
 mod round;
 mod rows;
 mod run;

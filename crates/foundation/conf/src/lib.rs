@@ -13,6 +13,7 @@
 
 mod access;
 mod action;
+mod active_active;
 mod cell;
 mod choice;
 mod cluster_bus;
@@ -23,7 +24,6 @@ mod lossless;
 mod modes;
 mod plain;
 mod ports;
-mod regions;
 pub mod rewrite;
 mod row;
 mod sample;
@@ -34,6 +34,7 @@ mod tier;
 
 pub use access::{Caller, Change, SetError};
 pub use action::{Action, ServerAction};
+pub use active_active::RegionPeer;
 pub use cell::{
     Address, Choice, ClassLimit, Flag, List, Number, OutputLimits, SaveRules, Shutdown, Text,
 };
@@ -50,7 +51,6 @@ pub use lossless::contradicts_lossless;
 pub use modes::{Conflict, Mode, modes_markdown};
 pub use plain::parse::bytes as parse_bytes;
 pub use plain::{Plain, ValueError};
-pub use regions::RegionPeer;
 pub use rewrite::{RewriteContext, SentinelState, UserLines, line, sentinel_file};
 pub use row::{Kind, Mutability, Part, Row, Status, TextCanon, Unit, WordsCanon};
 pub use sample::sample;

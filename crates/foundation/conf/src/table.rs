@@ -27,7 +27,7 @@ mod network;
 #[macro_use]
 mod persistence;
 #[macro_use]
-mod regions;
+mod active_active;
 #[macro_use]
 mod lossless;
 #[macro_use]

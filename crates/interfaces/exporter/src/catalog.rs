@@ -3,7 +3,7 @@
 //! Most names come from the collectors' tables. The others are listed in this file, and a test fails if a collector
 //! passes a literal name that is missing.
 
-use crate::info::{lossless, regions};
+use crate::info::{cross_region, lossless};
 use crate::page::{Kind, Page};
 use crate::{clients, config, fields, keys, sentinel};
 
@@ -59,7 +59,7 @@ pub fn catalog() -> String {
     for (kind, name) in fields::all().filter(|(_, name)| *name != "latest_fork_usec") {
         page.number(name, kind, 0.0, &[]);
     }
-    for (_, name, kind, _) in regions::SERIES {
+    for (_, name, kind, _) in cross_region::SERIES {
         page.number(name, kind, 0.0, &[]);
     }
     for (name, kind, _) in lossless::SERIES {

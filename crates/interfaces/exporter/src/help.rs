@@ -1,7 +1,7 @@
 //! The `# HELP` text of each series, which names the source of its value.
 
 use crate::fields;
-use crate::info::{lossless, regions};
+use crate::info::{cross_region, lossless};
 
 /// Help texts by name prefix. Where one prefix starts with another, the longer one comes first.
 const ORIGINS: &[(&str, &str)] = &[
@@ -55,7 +55,7 @@ const ORIGINS: &[(&str, &str)] = &[
 /// Returns the help text of the series `name`, given without the namespace.
 pub(crate) fn of(name: &str) -> String {
     let of_region =
-        || regions::SERIES.iter().find(|series| series.1 == name).map(|series| series.0);
+        || cross_region::SERIES.iter().find(|series| series.1 == name).map(|series| series.0);
     if let Some(field) = fields::field(name).or_else(of_region) {
         return format!("Value of the INFO field {field}.");
     }

@@ -4,8 +4,8 @@
 //! command, a database, a replica), which becomes a label.
 
 mod commands;
+pub(crate) mod cross_region;
 pub(crate) mod lossless;
-pub(crate) mod regions;
 
 use crate::fields;
 use crate::page::{Kind, Page};
@@ -93,7 +93,7 @@ pub(crate) fn collect(page: &mut Page, info: &Info<'_>, selection: InfoSelection
         }
     }
     commands.finish(page);
-    regions::collect(page, info);
+    cross_region::collect(page, info);
     server(page, info, now);
     for index in 0..selection.empty_databases {
         let name = format!("db{index}");

@@ -32,7 +32,7 @@ mod target;
 pub use catalog::catalog;
 pub use connection::{Connection, reason};
 pub use info::Info;
-pub use info::regions::RegionLink;
+pub use info::cross_region::CrossRegionLink;
 pub use options::command;
 pub use page::CONTENT_TYPE;
 

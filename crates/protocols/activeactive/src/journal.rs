@@ -88,9 +88,9 @@ struct State {
     latest: u64,
     /// The start times of the transactions that have not ended.
     started: Vec<u64>,
-    /// There are local operations since the last call of [`Journal::watermark`].
+    /// There are local operations since the last call of [`Journal::report_progress`].
     has_news: bool,
-    /// The time that the last call of [`Journal::watermark`] has returned.
+    /// The time that the last call of [`Journal::report_progress`] has returned.
     reported: u64,
     marks: SlotMap<Marks>,
     /// The stable time of all slots that the primary serves.
@@ -351,7 +351,7 @@ impl Journal {
     }
 
     /// Returns the end of the backlog, and a time up to which it has all local operations.
-    pub fn watermark(&self, now_us: u64) -> (Position, u64) {
+    pub fn report_progress(&self, now_us: u64) -> (Position, u64) {
         let mut state = self.state.lock();
         state.clock.time = state.clock.time.max(now_us);
         state.has_news = false;

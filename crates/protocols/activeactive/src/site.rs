@@ -150,7 +150,7 @@ impl Site {
         if self.outbound.values().any(Outbound::is_full_sync) || self.syncing_slots().any() {
             return Ok(());
         }
-        let (_, committed) = self.journal.watermark(now.wall_us);
+        let (_, committed) = self.journal.report_progress(now.wall_us);
         let settled = self.samples.0.min(self.confirmable(now));
         let mut has_confirmed = false;
         let advanced = self.progress.map(|own| {

@@ -83,7 +83,7 @@ const BUFFER_BYTES_MAX: usize = 256 << 20;
 
 /// The position of a replica in active-passive replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RegionRole {
+pub enum ActivePassiveRole {
     /// The replica belongs to a region that accepts writes.
     Active,
     /// The replica belongs to a passive region, in which a promotion starts no epoch.
@@ -100,7 +100,7 @@ pub struct ReplicaSettings {
     /// Requests a snapshot that Redis can load from a Redoubt primary. A replica with an `identity` gets one anyway.
     pub needs_redis_rdb: bool,
     /// The position of the node among regions.
-    pub region: RegionRole,
+    pub region: ActivePassiveRole,
     /// `replica-announce-ip`.
     pub announce_ip: Option<String>,
     /// `masteruser`.
@@ -126,7 +126,7 @@ impl Default for ReplicaSettings {
         ReplicaSettings {
             listening_port: 6379,
             needs_redis_rdb: false,
-            region: RegionRole::Active,
+            region: ActivePassiveRole::Active,
             announce_ip: None,
             user: None,
             password: None,

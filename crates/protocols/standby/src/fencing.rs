@@ -6,7 +6,7 @@
 
 use crate::decision::Refusal;
 use crate::report::Report;
-use crate::state::RegionState;
+use crate::state::ActivePassiveState;
 use std::cmp::Ordering;
 
 /// The next request of a promoted primary to another server.
@@ -32,7 +32,7 @@ pub enum FenceStep {
     /// Continues to watch the server, and probes its sources.
     ProbeSources,
     /// Changes the local state.
-    Change(RegionState),
+    Change(ActivePassiveState),
 }
 
 impl FenceRequest {
@@ -78,7 +78,7 @@ fn watch(passive: &Report) -> FenceStep {
     }
 }
 
-fn break_tie(local: &RegionState, other: &Report) -> FenceStep {
+fn break_tie(local: &ActivePassiveState, other: &Report) -> FenceStep {
     // Earlier releases store no time. Both regions compare the same two times, so clock errors cannot make both win.
     let order = local.promoted_at.zip(other.state.promoted_at).map(|(own, other)| own.cmp(&other));
     match order {

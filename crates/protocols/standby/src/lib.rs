@@ -21,4 +21,4 @@ pub use fields::{ParseError, parse_addresses};
 pub use pairing::counterpart;
 pub use progress::Progress;
 pub use report::{LinkReport, Report};
-pub use state::{PEERS_MAX, RegionState};
+pub use state::{ActivePassiveState, PEERS_MAX};

@@ -1,7 +1,7 @@
 //! The reply to `STANDBY STATE`: everything that another region or a tool needs to know about a node.
 
 use crate::fields::{Fields, ParseError, format_addresses, parse_addresses, parse_slots};
-use crate::state::RegionState;
+use crate::state::ActivePassiveState;
 use base::{HostPort, Millis, Offset, RunId};
 use cluster::{SLOT_COUNT, ShardView, SlotSet};
 use lineage::{Position, Relation};
@@ -29,7 +29,7 @@ pub struct LinkReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The region state.
-    pub state: RegionState,
+    pub state: ActivePassiveState,
     /// The node, its group and its epoch. A shard has the same group ID in all regions.
     pub identity: Identity,
     /// The node is the primary or the standby primary of its shard.
@@ -98,7 +98,7 @@ impl Report {
         let fields = Fields(text);
         let shards = fields.all("shard").take(SLOT_COUNT).map(parse_shard);
         Ok(Report {
-            state: RegionState::parse(text)?,
+            state: ActivePassiveState::parse(text)?,
             identity: Identity {
                 group: fields.id("group")?,
                 node: fields.id("node")?,

@@ -9,7 +9,7 @@ pub const PEERS_MAX: usize = 32;
 
 /// The region state. The default is that of a node that has never replicated between regions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RegionState {
+pub struct ActivePassiveState {
     /// The generation of the node's data: 1 once a passive region is attached, and higher after each promotion.
     pub generation: u64,
     /// The highest generation that the node has seen in any region.
@@ -24,7 +24,7 @@ pub struct RegionState {
     pub promoted_at: Option<Millis>,
 }
 
-impl RegionState {
+impl ActivePassiveState {
     /// Returns whether the node takes part in replication between regions.
     pub fn is_regional(&self) -> bool {
         self.is_passive || self.generation > 0
@@ -46,33 +46,33 @@ impl RegionState {
 
     /// Returns the state of a region that replicates from `peers`.
     #[must_use]
-    pub fn demoted(&self, peers: Vec<HostPort>, may_discard: bool) -> RegionState {
-        RegionState { is_passive: true, may_discard, peers, ..self.clone() }
+    pub fn demoted(&self, peers: Vec<HostPort>, may_discard: bool) -> ActivePassiveState {
+        ActivePassiveState { is_passive: true, may_discard, peers, ..self.clone() }
     }
 
     /// Returns the state of an active region with at least the generation `least`. Generation 1 is reserved for the
     /// first active region, so a promotion always supersedes that.
     #[must_use]
-    pub fn promoted(&self, least: u64) -> RegionState {
+    pub fn promoted(&self, least: u64) -> ActivePassiveState {
         let next =
             if self.is_passive { self.highest.max(1).saturating_add(1) } else { self.generation };
         let generation = next.max(least);
-        RegionState {
+        ActivePassiveState {
             generation,
             highest: self.highest.max(generation),
             peers: self.peers.clone(),
             promoted_at: self.promoted_at.filter(|_| !self.is_passive),
-            ..RegionState::default()
+            ..ActivePassiveState::default()
         }
     }
 
     /// Asserts that `next` may replace this state. `is_promotion` is set if that makes a standby primary writable.
-    pub fn assert_successor(&self, next: &RegionState, is_promotion: bool) {
+    pub fn assert_successor(&self, next: &ActivePassiveState, is_promotion: bool) {
         // A detached region starts again without generations.
         if !next.is_regional() {
             return;
         }
-        let RegionState { generation, highest, .. } = *next;
+        let ActivePassiveState { generation, highest, .. } = *next;
         let seen = self.highest;
         base::invariant!(
             generation <= highest,
@@ -90,8 +90,9 @@ impl RegionState {
 
     /// Returns the state after another region has reported its promotion to `generation`.
     #[must_use]
-    pub fn fenced(&self, generation: u64) -> RegionState {
-        let mut state = RegionState { highest: self.highest.max(generation), ..self.clone() };
+    pub fn fenced(&self, generation: u64) -> ActivePassiveState {
+        let mut state =
+            ActivePassiveState { highest: self.highest.max(generation), ..self.clone() };
         if !self.is_passive && generation > self.generation {
             (state.is_passive, state.peers) = (true, Vec::new());
         }
@@ -100,23 +101,23 @@ impl RegionState {
 
     /// Returns the state once the node has the data of a source in `generation`.
     #[must_use]
-    pub fn synced(&self, generation: u64) -> RegionState {
+    pub fn synced(&self, generation: u64) -> ActivePassiveState {
         let highest = self.highest.max(generation);
-        RegionState { generation, highest, may_discard: false, ..self.clone() }
+        ActivePassiveState { generation, highest, may_discard: false, ..self.clone() }
     }
 
     /// Parses the text that `Display` writes.
     ///
     /// # Errors
     /// Returns the first field that is missing or invalid.
-    pub fn parse(text: &str) -> Result<RegionState, ParseError> {
+    pub fn parse(text: &str) -> Result<ActivePassiveState, ParseError> {
         let fields = Fields(text);
         let generation = fields.number("generation")?;
         let peers = fields.addresses("peers")?;
         if peers.len() > PEERS_MAX {
             return Err(ParseError::Field("peers"));
         }
-        Ok(RegionState {
+        Ok(ActivePassiveState {
             generation,
             highest: fields.number::<u64>("highest_generation")?.max(generation),
             is_passive: fields.flag("passive")?,
@@ -127,7 +128,7 @@ impl RegionState {
     }
 }
 
-impl fmt::Display for RegionState {
+impl fmt::Display for ActivePassiveState {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "generation:{}\nhighest_generation:{}", self.generation, self.highest)?;
         let passive = u8::from(self.is_passive);

@@ -13,7 +13,7 @@ fn id(digit: u8) -> RunId {
 /// Returns a primary of group 1 in generation 1, at `offset` of history `a`.
 fn node(name: u8, offset: u64) -> Report {
     Report {
-        state: RegionState::default().promoted(1),
+        state: ActivePassiveState::default().promoted(1),
         identity: Identity { group: id(b'1'), node: id(name), epoch: 0 },
         is_primary: true,
         history: History::new(id(b'a')),
@@ -105,8 +105,9 @@ fn a_source_replaces_data_only_after_its_own_failover_or_with_consent() {
 
 #[test]
 fn a_promotion_supersedes_every_generation_that_the_region_has_seen() {
-    let first = RegionState::default().promoted(1);
-    let second = RegionState::default().demoted(vec![HostPort::new("h", 1)], false).promoted(0);
+    let first = ActivePassiveState::default().promoted(1);
+    let second =
+        ActivePassiveState::default().demoted(vec![HostPort::new("h", 1)], false).promoted(0);
     assert_eq!(second.promoted(0), second, "a repeated promotion changes nothing");
     assert_eq!(second.fenced(first.generation), second);
     assert_eq!(second.fenced(second.generation), second);
@@ -295,11 +296,11 @@ fn slot_records_round_trip() {
 
 #[test]
 fn invalid_generations_violate_an_invariant() {
-    let passive = RegionState::default().promoted(3).demoted(Vec::new(), false);
+    let passive = ActivePassiveState::default().promoted(3).demoted(Vec::new(), false);
     for (generation, highest, expected) in
         [(5, 4, "above the highest"), (2, 2, "decreases"), (3, 3, "does not supersede")]
     {
-        let next = RegionState { generation, highest, ..RegionState::default() };
+        let next = ActivePassiveState { generation, highest, ..ActivePassiveState::default() };
         let panic = std::panic::catch_unwind(|| passive.assert_successor(&next, true)).unwrap_err();
         assert!(base::invariant::violation(&*panic).unwrap().contains(expected));
     }
@@ -315,7 +316,7 @@ fn no_file_or_request_violates_an_invariant() {
             let text = format!(
                 "generation:{generation}\nhighest_generation:{highest}\npassive:{passive}\ndiscard:0"
             );
-            let state = RegionState::parse(&text).unwrap();
+            let state = ActivePassiveState::parse(&text).unwrap();
             for number in numbers {
                 state.assert_successor(&state.promoted(number), state.is_passive);
                 state.assert_successor(&state.fenced(number), false);
@@ -330,11 +331,11 @@ fn a_probe_fences_only_the_primary_of_an_older_active_region() {
     type Change = fn(&mut Report);
     let mut local = node(b'2', 100);
     local.history.shift(Offset(100), id(b'b'));
-    local.state = RegionState { promoted_at: Some(Millis(50)), ..local.state.promoted(2) };
+    local.state = ActivePassiveState { promoted_at: Some(Millis(50)), ..local.state.promoted(2) };
     let rows: [(&str, Change, FenceStep); 7] = [
         ("older", |_| {}, FenceStep::Send(FenceRequest::Fence)),
         ("replica", |other| other.is_primary = false, FenceStep::Send(FenceRequest::Probe)),
-        ("detached", |other| other.state = RegionState::default(), FenceStep::Done),
+        ("detached", |other| other.state = ActivePassiveState::default(), FenceStep::Done),
         ("other shard", |other| other.identity.group = id(b'9'), FenceStep::Done),
         ("own region", |other| other.history.shift(Offset(100), id(b'b')), FenceStep::Done),
         (
@@ -346,7 +347,7 @@ fn a_probe_fences_only_the_primary_of_an_older_active_region() {
             "promoted later",
             |other| {
                 other.state =
-                    RegionState { promoted_at: Some(Millis(51)), ..other.state.promoted(2) }
+                    ActivePassiveState { promoted_at: Some(Millis(51)), ..other.state.promoted(2) }
             },
             FenceStep::Send(FenceRequest::Concede),
         ),

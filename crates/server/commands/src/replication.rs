@@ -1,11 +1,11 @@
 //! Replication commands: replicating from a primary, serving replicas and waiting for acknowledgements.
 
+mod active_active;
+mod active_active_definitions;
 mod extend_lease;
 mod failover;
 pub(crate) mod lossless;
 mod psync;
-mod region;
-mod region_definitions;
 mod replconf;
 mod replicaof;
 mod role;
@@ -22,7 +22,7 @@ pub const COMMANDS: &[&Command] = &[
     &lossless::LOSSLESS,
     &psync::PSYNC,
     &psync::SYNC,
-    &region::REGION,
+    &active_active::REGION,
     &replconf::REPLCONF,
     &replicaof::REPLICAOF,
     &replicaof::SLAVEOF,

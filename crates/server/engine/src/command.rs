@@ -93,7 +93,7 @@ impl CommandEntry {
     }
 
     /// Returns whether the command must run before later requests of its connection are parsed.
-    pub fn ends_window(&self) -> bool {
+    pub fn ends_batch(&self) -> bool {
         self.flags.has(Flag::EndsBatch)
     }
 

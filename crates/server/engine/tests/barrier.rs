@@ -56,7 +56,7 @@ mod atomic {
 #[path = "../src/role/barrier.rs"]
 mod barrier;
 
-use barrier::Watermark::{Appended, Handed};
+use barrier::PropagationLimit::{Appended, Handed};
 use barrier::{Barrier, Hold, Release};
 use base::{Millis, Offset};
 use std::sync::Arc;
@@ -73,10 +73,10 @@ fn start_tenure(barrier: &Barrier) -> Hold {
 }
 
 #[test]
-fn event_loops_are_woken_when_the_lowest_watermark_releases_a_reply() {
+fn event_loops_are_woken_when_the_lowest_limit_releases_a_reply() {
     loom::model(|| {
         let barrier = Barrier::default();
-        assert!(!waits(&barrier, 10), "no watermark is active");
+        assert!(!waits(&barrier, 10), "no propagation limit is active");
         assert!(!barrier.publish(Handed, Some(Offset(5))), "no reply is held");
         barrier.publish(Appended, Some(Offset(9)));
         assert!(!waits(&barrier, 5) && waits(&barrier, 10) && waits(&barrier, 12));
@@ -177,7 +177,7 @@ fn a_concurrent_tenure_releases_no_reply() {
     });
 }
 
-/// The generation must be loaded after the watermarks and the ceiling.
+/// The generation must be loaded after the propagation limits and the ceiling.
 #[test]
 fn a_concurrent_full_sync_releases_no_reply() {
     loom::model(|| {

@@ -7,7 +7,7 @@
 //! `io_uring` transfers raw bytes and bypasses [`transport::Socket`]. TLS connections still need that layer, so they
 //! get readiness events as with epoll.
 
-mod ready;
+mod epoll;
 mod ring;
 
 use crate::connection::Connection;
@@ -169,5 +169,5 @@ pub(crate) fn open(node: &Node, logs_fallback: bool) -> io::Result<Box<dyn Drive
             Err(_) => {}
         }
     }
-    Ok(Box::new(ready::Ready::open()?))
+    Ok(Box::new(epoll::EpollDriver::open()?))
 }

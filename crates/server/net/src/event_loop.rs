@@ -9,6 +9,7 @@
 
 mod absence;
 mod accept;
+mod append;
 mod barrier;
 mod batches;
 mod disconnect;
@@ -105,7 +106,7 @@ impl<'n> LoopState<'n> {
             dead: Vec::new(),
             probation: VecDeque::new(),
             suspended_listeners: Vec::new(),
-            window: RequestBatch::default(),
+            batch: RequestBatch::default(),
             reply_at: None,
             held_pushes: VecDeque::new(),
             held_push_bytes: 0,
@@ -155,7 +156,7 @@ struct LoopState<'n> {
     probation: VecDeque<(u64, Millis)>,
     /// Listeners that are suspended because `accept` ran out of resources. They are resumed periodically.
     suspended_listeners: Vec<usize>,
-    window: RequestBatch,
+    batch: RequestBatch,
     /// The connection whose command has just executed, and the offset of its reply in the output buffer.
     reply_at: Option<(usize, usize)>,
     /// The messages that the reply barrier holds, oldest first.

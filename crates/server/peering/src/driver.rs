@@ -362,7 +362,7 @@ impl<'n> Driver<'n> {
         let is_congested = self.site.as_mut().is_some_and(|site| site.is_congested(now));
         self.node.set_throttled(is_congested);
         // Without a session, nothing else lets the next write wake this thread.
-        self.node.journal().watermark(now.wall_us);
+        self.node.journal().report_progress(now.wall_us);
         self.trim(now);
         let until_us = clock::monotonic_us() + SLICE_US;
         while clock::monotonic_us() < until_us

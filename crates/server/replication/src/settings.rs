@@ -6,7 +6,7 @@ use engine::Node;
 use net::peer::Login;
 use psync::Compression;
 use psync::primary::{MAIN_WAIT_MAX, PrimarySettings};
-use psync::replica::{RegionRole, ReplicaSettings};
+use psync::replica::{ActivePassiveRole, ReplicaSettings};
 use std::sync::atomic::Ordering;
 
 /// Maximum concurrent snapshot scans for full syncs. Saves and other scans need the remaining capacity.
@@ -49,7 +49,7 @@ pub fn of_replica(node: &Node) -> ReplicaSettings {
     let announced = settings.replica_announce_port.get();
     let announced = u16::try_from(announced).ok().filter(|&port| port > 0);
     let region = node.role().region_role();
-    let is_standby = region == RegionRole::Standby;
+    let is_standby = region == ActivePassiveRole::Standby;
     let login = if is_standby { Login::of_region(node) } else { Login::of(node) };
     let (user, password) = login.map_or((None, None), |login| (login.user, Some(login.password)));
     let limits = [

@@ -50,7 +50,7 @@ pub struct Stream<'n> {
     input: Arc<Vec<u8>>,
     /// The index in `input` at which the next command starts.
     at: usize,
-    window: RequestBatch,
+    batch: RequestBatch,
     threads: Option<ApplyThreads>,
 }
 
@@ -64,7 +64,7 @@ impl<'n> Stream<'n> {
             arguments: Arguments::new(),
             input: Arc::default(),
             at: 0,
-            window: RequestBatch::default(),
+            batch: RequestBatch::default(),
             threads: None,
         }
     }
@@ -115,7 +115,7 @@ impl<'n> Stream<'n> {
             if let Err(fed) = self.run_in_parallel(&mut stop, &mut done, current) {
                 break fed;
             }
-            if let Err(fed) = self.run_window(now, &mut done, machine, current) {
+            if let Err(fed) = self.run_batch(now, &mut done, machine, current) {
                 break fed;
             }
             match stop {
@@ -142,8 +142,8 @@ impl<'n> Stream<'n> {
 
     /// Replaces the request batch with the next requests.
     fn parse(&mut self) -> Stop {
-        self.window.clear();
-        self.window.fill(
+        self.batch.clear();
+        self.batch.fill(
             &mut self.parser,
             &LIMITS,
             &mut self.arguments,
@@ -166,8 +166,8 @@ impl<'n> Stream<'n> {
         let Some(db) = session.map(|session| session.db) else { return Ok(()) };
         let is_possible = self.input.len() - *done >= PARALLEL_BYTES_MIN
             && node.memory().cold_store().is_none()
-            && self.window.is_full()
-            && self.window.is_independent()
+            && self.batch.is_full()
+            && self.batch.is_independent()
             && !observes_order(node)
             && self.threads.as_mut().is_some_and(ApplyThreads::start);
         let exclusive = is_possible.then(|| node.data().keyspace().global_lock.try_exclusive());
@@ -178,9 +178,9 @@ impl<'n> Stream<'n> {
         let Some(mut threads) = self.threads.take() else { return Ok(()) };
         let start = *done;
         let mut count = 0;
-        while matches!(stop, Stop::Full) && self.window.is_independent() {
-            threads.distribute(&self.window, &self.input, db);
-            count += self.window.pending.len() as u64;
+        while matches!(stop, Stop::Full) && self.batch.is_independent() {
+            threads.distribute(&self.batch, &self.input, db);
+            count += self.batch.pending.len() as u64;
             *done = self.at;
             *stop = self.parse();
         }
@@ -197,7 +197,7 @@ impl<'n> Stream<'n> {
     }
 
     /// Applies the request batch. `done` is the end of the input that is already in the log.
-    fn run_window(
+    fn run_batch(
         &mut self,
         now: Millis,
         done: &mut usize,
@@ -205,7 +205,7 @@ impl<'n> Stream<'n> {
         current: &dyn Fn() -> bool,
     ) -> Result<(), FeedResult> {
         let Some(session) = &mut self.session else { return Err(FeedResult::Overtaken) };
-        if self.window.pending.is_empty() {
+        if self.batch.pending.is_empty() {
             if self.at > *done && session.queue.is_none() {
                 if !current() {
                     return Err(FeedResult::Overtaken);
@@ -220,12 +220,12 @@ impl<'n> Stream<'n> {
             }
             return Ok(());
         }
-        self.worker.prepare_stream_batch(&self.window, &self.input, session.db);
+        self.worker.prepare_stream_batch(&self.batch, &self.input, session.db);
         self.worker.enter();
         let mut result = Ok(());
-        for (at, pending) in self.window.pending.iter().enumerate() {
-            self.window.prefetch(at, self.worker.node().data().keyspace());
-            let request = self.window.request(pending, &self.input);
+        for (at, pending) in self.batch.pending.iter().enumerate() {
+            self.batch.prefetch(at, self.worker.node().data().keyspace());
+            let request = self.batch.request(pending, &self.input);
             if request.argument(0).eq_ignore_ascii_case(b"replconf") {
                 let node = self.worker.node();
                 let resubscriptions = node.connections().pubsub().resubscriptions();

@@ -10,7 +10,7 @@ mod fencer;
 mod follower;
 mod replicas;
 
-use ::standby::{PEERS_MAX, ParseError, RegionState, parse_addresses};
+use ::standby::{ActivePassiveState, PEERS_MAX, ParseError, parse_addresses};
 use base::thread::OnPanic;
 use engine::Node;
 use engine::services::StandbyService;
@@ -60,14 +60,13 @@ pub(crate) fn prepare(node: &Arc<Node>, path: PathBuf) -> Result<(), StartError>
         return Err(StartError::TooManyPeers);
     }
     let state = match fs::read_to_string(&path) {
-        Ok(text) => {
-            RegionState::parse(&text).map_err(|error| StartError::Damaged(path.clone(), error))?
-        }
+        Ok(text) => ActivePassiveState::parse(&text)
+            .map_err(|error| StartError::Damaged(path.clone(), error))?,
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(StartError::Unreadable(path, error));
         }
-        Err(_) if peers.is_empty() => RegionState::default(),
-        Err(_) => RegionState::default().demoted(peers, false),
+        Err(_) if peers.is_empty() => ActivePassiveState::default(),
+        Err(_) => ActivePassiveState::default().demoted(peers, false),
     };
     if state.is_regional() {
         tracing::info!("This region is {} (generation {})", state.mode(), state.highest);
@@ -79,7 +78,7 @@ pub(crate) fn prepare(node: &Arc<Node>, path: PathBuf) -> Result<(), StartError>
 }
 
 impl StandbyService for Service {
-    fn save(&self, state: &RegionState) -> io::Result<()> {
+    fn save(&self, state: &ActivePassiveState) -> io::Result<()> {
         let text = state.to_string();
         let overwrite = || {
             let file = fs::File::options().write(true).open(&self.path)?;

@@ -19,9 +19,9 @@ mod batch;
 mod checksums;
 mod log;
 mod overrides;
+mod published_end;
 mod reader;
 mod segments;
-mod watermark;
 
 pub use batch::{Batch, Framing, Mark, encode_select, encoded_bytes};
 pub use log::{BacklogRange, Log, Mode, PINNED_BYTES_MAX, READER_LAG_BYTES_MAX, Waker};

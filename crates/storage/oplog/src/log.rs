@@ -15,9 +15,9 @@
 use crate::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::batch::{Batch, encode_select};
 use crate::overrides::AofOverrides;
+use crate::published_end::PublishedEnd;
 use crate::reader::{OutOfBacklog, Reader};
 use crate::segments::Segments;
-use crate::watermark::Watermark;
 use base::Offset;
 use base::lock::{Mutex, MutexGuard, Rank};
 use std::fmt;
@@ -80,7 +80,7 @@ pub(crate) struct State {
 
 /// The replication log of a node, shared by all threads through an `Arc`.
 pub struct Log {
-    watermark: Watermark,
+    published: PublishedEnd,
     generation: AtomicU64,
     proxy: AtomicBool,
     full: AtomicBool,
@@ -111,7 +111,7 @@ impl Log {
             select: Vec::new(),
         };
         Arc::new(Log {
-            watermark: Watermark::new(end.0),
+            published: PublishedEnd::new(end.0),
             generation: AtomicU64::new(0),
             proxy: AtomicBool::new(false),
             full: AtomicBool::new(false),
@@ -165,14 +165,14 @@ impl Log {
     ) -> Offset {
         let mut state = self.state.lock();
         base::invariant!(self.mode() == Mode::Originate, "a replica logs a command of its own");
-        let mut end = self.watermark.end();
+        let mut end = self.published.end();
         if let Some(db) = first_db.filter(|&db| state.db != Some(db)) {
             end = state.push_select(end, db);
         }
         note(&mut state, end);
         end = state.push(end, bytes);
         state.db = last_db.or(state.db);
-        self.watermark.publish(end);
+        self.published.publish(end);
         self.publish_fullness(&state);
         Offset(end)
     }
@@ -181,9 +181,9 @@ impl Log {
     pub fn append_raw(&self, bytes: &[u8]) -> Offset {
         let mut state = self.state.lock();
         debug_assert_eq!(self.mode(), Mode::Proxy, "raw bytes come from a primary");
-        let end = state.push(self.watermark.end(), bytes);
+        let end = state.push(self.published.end(), bytes);
         state.db = None;
-        self.watermark.publish(end);
+        self.published.publish(end);
         self.publish_fullness(&state);
         Offset(end)
     }
@@ -203,7 +203,7 @@ impl Log {
     /// Returns the end of the log, which is the replication offset. Costs one atomic load.
     #[inline]
     pub fn end(&self) -> Offset {
-        Offset(self.watermark.end())
+        Offset(self.published.end())
     }
 
     /// Returns whether the log has ever had a backlog or a reader. Until then, the appended bytes have no effect other than
@@ -228,7 +228,7 @@ impl Log {
         state.overrides = AofOverrides::default();
         state.readers.clear();
         state.db = None;
-        self.watermark.publish(end.0);
+        self.published.publish(end.0);
         state.is_full = false;
         self.publish_fullness(&state);
         drop(state);
@@ -240,16 +240,16 @@ impl Log {
     pub fn retain(&self, capacity: u64) {
         let mut state = self.state.lock();
         self.has_had_consumer.store(true, Ordering::Release);
-        state.start_retaining(self.watermark.end());
+        state.start_retaining(self.published.end());
         state.backlog = Some(capacity);
-        state.trim(self.watermark.end());
+        state.trim(self.published.end());
     }
 
     /// Deactivates the backlog: its bytes are freed as soon as no reader needs them.
     pub fn release(&self) {
         let mut state = self.state.lock();
         state.backlog = None;
-        state.shrink(self.watermark.end());
+        state.shrink(self.published.end());
     }
 
     /// Changes the size of the backlog if it is active.
@@ -257,7 +257,7 @@ impl Log {
         let mut state = self.state.lock();
         if state.backlog.is_some() {
             state.backlog = Some(capacity);
-            state.shrink(self.watermark.end());
+            state.shrink(self.published.end());
         }
     }
 
@@ -266,7 +266,7 @@ impl Log {
     pub fn backlog(&self) -> Option<BacklogRange> {
         let state = self.state.lock();
         let capacity = state.backlog?;
-        let end = self.watermark.end();
+        let end = self.published.end();
         let first = state.slowest().map_or(end, |at| at.min(end)).min(end.saturating_sub(capacity));
         let first = first.max(state.segments.start());
         Some(BacklogRange { first: Offset(first), end: Offset(end), capacity })
@@ -292,7 +292,7 @@ impl Log {
     /// Returns the lag of the slowest reader that is not pinned.
     pub fn lag_bytes(&self) -> u64 {
         let slowest = self.state.lock().slowest();
-        slowest.map_or(0, |at| self.watermark.end().saturating_sub(at))
+        slowest.map_or(0, |at| self.published.end().saturating_sub(at))
     }
 
     /// Sets how far readers may lag.
@@ -350,14 +350,14 @@ impl Log {
             return false;
         }
         let mut state = self.state.lock();
-        state.trim(self.watermark.end());
+        state.trim(self.published.end());
         self.publish_fullness(&state);
         !self.is_full()
     }
 
     fn add_reader(self: &Arc<Log>, from: Offset, is_pinned: bool) -> Result<Reader, OutOfBacklog> {
         let mut state = self.state.lock();
-        let end = self.watermark.end();
+        let end = self.published.end();
         self.has_had_consumer.store(true, Ordering::Release);
         state.start_retaining(end);
         let first = state.segments.start();
@@ -377,18 +377,18 @@ impl Log {
     /// Requests a call of the waker when the log advances beyond `seen`. Returns false if the log has already advanced;
     /// the caller must then read and try again.
     pub fn may_sleep(&self, seen: Offset) -> bool {
-        self.watermark.may_sleep(seen.0)
+        self.published.may_sleep(seen.0)
     }
 
     /// Withdraws the request of [`Log::may_sleep`].
     pub fn cancel_sleep(&self) {
-        self.watermark.cancel_sleep();
+        self.published.cancel_sleep();
     }
 
     /// Wakes the sleeping reader if it has bytes to read, and returns whether it did. Writers call this once per event
     /// loop iteration, not per append. Otherwise costs a fence and two loads.
     pub fn wake_reader(&self) -> bool {
-        let is_due = self.watermark.take_sleeper();
+        let is_due = self.published.take_sleeper();
         if is_due {
             self.call_waker();
         }
@@ -415,13 +415,13 @@ impl Log {
     /// Frees segments after a reader has finished one.
     pub(crate) fn free_unneeded(&self) {
         let mut state = self.state.lock();
-        state.free(self.watermark.end());
+        state.free(self.published.end());
     }
 
     pub(crate) fn forget_reader(&self, position: &Arc<Cursor>) {
         let mut state = self.state.lock();
         state.readers.retain(|other| !Arc::ptr_eq(other, position));
-        state.shrink(self.watermark.end());
+        state.shrink(self.published.end());
         self.publish_fullness(&state);
     }
 }

@@ -1,22 +1,22 @@
-//! Compiles `src/watermark.rs`, the lock-free part of the log, with loom's atomics, and explores every interleaving and
+//! Compiles `src/published_end.rs`, the lock-free part of the log, with loom's atomics, and explores every interleaving and
 //! permitted reordering of an appender and a reader.
 
 mod atomic {
     pub(crate) use loom::sync::atomic::{AtomicU64, Ordering, fence};
 }
 
-#[path = "../src/watermark.rs"]
-mod watermark;
+#[path = "../src/published_end.rs"]
+mod published_end;
 
 use loom::sync::Arc;
 use loom::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use loom::thread;
-use watermark::Watermark;
+use published_end::PublishedEnd;
 
 #[test]
 fn reader_that_sees_the_end_sees_the_bytes() {
     loom::model(|| {
-        let shared = Arc::new((Watermark::new(0), AtomicU64::new(0)));
+        let shared = Arc::new((PublishedEnd::new(0), AtomicU64::new(0)));
         let appender = Arc::clone(&shared);
         let thread = thread::spawn(move || {
             appender.1.store(7, Ordering::Relaxed);
@@ -32,7 +32,7 @@ fn reader_that_sees_the_end_sees_the_bytes() {
 #[test]
 fn no_sleeper_is_missed() {
     loom::model(|| {
-        let shared = Arc::new((Watermark::new(0), AtomicBool::new(false)));
+        let shared = Arc::new((PublishedEnd::new(0), AtomicBool::new(false)));
         let appender = Arc::clone(&shared);
         let thread = thread::spawn(move || {
             appender.0.publish(1);
@@ -50,7 +50,7 @@ fn no_sleeper_is_missed() {
 #[test]
 fn two_appenders_wake_once_for_each_sleep() {
     loom::model(|| {
-        let shared = Arc::new((Watermark::new(0), AtomicU64::new(0)));
+        let shared = Arc::new((PublishedEnd::new(0), AtomicU64::new(0)));
         assert!(shared.0.may_sleep(0));
         shared.0.publish(1);
         let appenders: Vec<_> = (0..2)

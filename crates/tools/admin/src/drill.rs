@@ -8,13 +8,13 @@
 //! Invariants: a process is signaled only if it serves the address ([`process`]); a paused process is resumed unless
 //! the drill itself is killed; the key is deleted at the end, and expires if the drill is killed.
 
+mod active_passive;
 mod cluster;
 mod faults;
 mod group;
 mod options;
 mod page;
 mod process;
-mod region;
 mod report;
 mod target;
 mod throwaway;
@@ -60,8 +60,9 @@ fn drill(options: &Options) -> Result<bool, String> {
     }
     let connector = ConnectionConfig::new(&options.login)?;
     let regions = options.faults.contains(&Fault::Region);
-    let mut regions =
-        regions.then(|| region::Regions::discover(&connector, options)).transpose()?;
+    let mut regions = regions
+        .then(|| active_passive::ActivePassivePair::discover(&connector, options))
+        .transpose()?;
     let (mut targets, skipped) = match &throwaway {
         None if regions.is_some() => (Vec::new(), 0),
         Some(throwaway) => {

@@ -6,6 +6,7 @@
 
 mod certificates;
 mod cluster;
+mod cross_region;
 mod existing;
 mod files;
 mod group;
@@ -15,7 +16,6 @@ mod options;
 mod plan;
 mod process;
 mod process_set;
-mod regions;
 mod rejections;
 mod requirements;
 mod roll;
@@ -44,7 +44,7 @@ pub fn main(args: &[OsString]) -> i32 {
     } else if let Err(error) = requirements::check_modes(&options) {
         Err(error)
     } else if let Some(count) = options.regions {
-        regions::run(&options, count)
+        cross_region::run(&options, count)
     } else if options.dir.join("region-1").exists() {
         Err(format!("{} contains several regions: add --regions", options.dir.display()))
     } else {

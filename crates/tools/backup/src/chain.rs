@@ -15,7 +15,7 @@ use crate::segment::{CRC, Checksum};
 use crate::source::Source;
 use crate::status;
 use crate::store::{Retries, Store, Upload};
-use crate::watermark::Watermark;
+use crate::stream_clock::StreamClock;
 use crate::writer::LogWriter;
 use base::{HostPort, Millis, Offset, RunId, clock};
 use client::{Client, ClientError, ConnectionConfig, info};
@@ -50,7 +50,7 @@ struct Incoming {
 struct Current {
     name: String,
     writer: LogWriter,
-    watermark: Watermark,
+    stream_clock: StreamClock,
     /// The Unix time before which every change is stored.
     recovery_point: Millis,
     /// The offset from which the state machine resumes.
@@ -88,7 +88,7 @@ impl Current {
         Current {
             name,
             writer,
-            watermark: Watermark::new(end.time),
+            stream_clock: StreamClock::new(end.time),
             recovery_point: Millis(0),
             acknowledged: end.offset,
             counted_at: None,
@@ -97,8 +97,8 @@ impl Current {
 
     /// Updates the recovery point. Of a shard it is not later than the monotonic time `released`.
     fn advance(&mut self, released: Millis) -> Millis {
-        self.watermark.receive(self.writer.log.end());
-        let passed = self.watermark.store(self.writer.stored().offset);
+        self.stream_clock.receive(self.writer.log.end());
+        let passed = self.stream_clock.store(self.writer.stored().offset);
         self.recovery_point = self.recovery_point.max(passed.unwrap_or_default());
         let waiting = clock::monotonic().since(released);
         self.recovery_point.min(Millis(clock::unix().0.saturating_sub(waiting.0)))
@@ -186,7 +186,7 @@ impl Chain {
     pub(crate) fn finish(mut self, is_retired: bool) -> io::Result<()> {
         let deadline = clock::monotonic() + DRAIN_MAX;
         self.query_offset();
-        while self.current.as_ref().is_some_and(|current| current.watermark.is_pending())
+        while self.current.as_ref().is_some_and(|current| current.stream_clock.is_pending())
             && clock::monotonic() < deadline
         {
             self.read();
@@ -209,8 +209,8 @@ impl Chain {
 
     fn query_offset(&mut self) {
         if let Some(current) = &mut self.current {
-            current.watermark.query(&self.connector);
-            current.watermark.receive(current.writer.log.end());
+            current.stream_clock.query(&self.connector);
+            current.stream_clock.receive(current.writer.log.end());
         }
     }
 
@@ -260,7 +260,7 @@ impl Chain {
             }
             self.query_offset();
             self.update_key_count();
-            if self.current.as_ref().is_some_and(|current| current.watermark.is_server_stale()) {
+            if self.current.as_ref().is_some_and(|current| current.stream_clock.is_server_stale()) {
                 self.connection = None;
                 self.machine.handle_closed(now, "the replica has lost its primary");
             }
@@ -299,7 +299,9 @@ impl Chain {
                 Action::Disconnect { reason } => {
                     (self.last_error, self.connection, self.needs_connection) =
                         (reason, None, false);
-                    self.current.iter_mut().for_each(|current| current.watermark.set_server(None));
+                    self.current
+                        .iter_mut()
+                        .for_each(|current| current.stream_clock.set_server(None));
                 }
                 // The settings request no second connection, no identity and no failover.
                 Action::ConnectForSnapshot(_)
@@ -354,18 +356,20 @@ impl Chain {
 
     fn start_stream(&mut self) {
         if let (Some(current), Some((server, _))) = (&mut self.current, &self.connection) {
-            current.watermark.set_server(Some(server.clone()));
+            current.stream_clock.set_server(Some(server.clone()));
             current.writer.resolver.set_server(&self.connector, server);
         }
         self.query_offset();
     }
 
     fn receive(&mut self, bytes: &[u8]) {
-        let Some(Current { writer, watermark, .. }) = &mut self.current else { return };
+        let Some(Current { writer, stream_clock, .. }) = &mut self.current else { return };
         let monotonic = clock::monotonic();
         let unix = clock::unix();
-        writer.log.push(bytes, Arrival { monotonic, unix, late_since: watermark.late_since(unix) });
-        watermark.receive(writer.log.end());
+        writer
+            .log
+            .push(bytes, Arrival { monotonic, unix, late_since: stream_clock.late_since(unix) });
+        stream_clock.receive(writer.log.end());
     }
 
     fn start_snapshot(

@@ -48,11 +48,11 @@ mod servers;
 mod source;
 mod status;
 mod store;
+mod stream_clock;
 mod sync;
 mod time;
 mod transit;
 mod verification;
-mod watermark;
 mod writer;
 
 pub use options::command;

@@ -86,7 +86,7 @@ pub struct Upstream {
 /// The connection to other regions, for active-passive or active-active replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct RegionLink {
+pub struct CrossRegionLink {
     /// The comma-separated servers of the source if this group is passive, or else an empty string.
     pub standby_of: String,
     /// A sync may replace data that the source does not have.
@@ -139,7 +139,7 @@ pub struct Facts {
     pub follows: Option<Upstream>,
     /// The connection to other regions.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub region: Option<RegionLink>,
+    pub region: Option<CrossRegionLink>,
     /// The TLS configuration. If set, all links are encrypted; plaintext connections may also be accepted.
     pub tls: Option<TlsFacts>,
     /// The agent accepts both plaintext and TLS, and relays the connections to the server.

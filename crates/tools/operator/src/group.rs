@@ -11,7 +11,7 @@ pub mod topology;
 pub mod window;
 
 use crate::consent::Refusal;
-use crate::facts::{RegionLink, Upstream};
+use crate::facts::{CrossRegionLink, Upstream};
 use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaim, PodSpec, ResourceRequirements};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -317,7 +317,7 @@ pub struct Group {
     /// The upstream group that this group replicates from.
     pub follows: Option<Upstream>,
     /// The connection to other regions.
-    pub region: Option<RegionLink>,
+    pub region: Option<CrossRegionLink>,
     /// The backup to restore into a new group.
     pub restore: Option<Restore>,
     /// The backup configuration.

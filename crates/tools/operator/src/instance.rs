@@ -28,6 +28,7 @@ mod config_file;
 mod connector;
 mod control;
 mod copied_volume;
+mod cross_region;
 mod dns;
 mod files;
 mod forwarding;
@@ -46,7 +47,6 @@ mod paths;
 mod peers;
 mod previous_run;
 mod probes;
-mod region;
 mod reload;
 mod restore;
 mod retired;
@@ -120,7 +120,7 @@ fn run(options: Options) -> Result<ExitCode, String> {
     duty("bridge", bridge::run)?;
     duty("dns", dns::run)?;
     duty("upstream", upstream::run)?;
-    duty("region", region::run)?;
+    duty("region", cross_region::run)?;
     duty("cluster", cluster::run)?;
     let answering = Arc::clone(&agent);
     web::serve(listener, None, move |request| {

@@ -3,7 +3,7 @@
 use super::charts::{self, ChartOptions, History};
 use super::{CLIENT_NAME, StateOptions, name_connection, others, slots, writes};
 use crate::connection::{Connection, number};
-use crate::info::{Info, regions};
+use crate::info::{Info, cross_region};
 use base::HostPort;
 use client::info::column;
 use client::lossless::Status;
@@ -109,7 +109,7 @@ impl Node {
                 "rejects_writes",
                 json!(writes::rejection(&text, |arguments| connection.query(arguments).ok())),
             ),
-            ("regions", json!(regions::summary(&info))),
+            ("regions", json!(cross_region::summary(&info))),
             ("lossless", lossless.as_ref().map(quorum).into()),
             ("rejected", writes::counters(&info)),
             ("slow", slow(connection, options.hides_arguments)),

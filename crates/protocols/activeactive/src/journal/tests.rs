@@ -19,12 +19,12 @@ fn operations_are_committed_in_the_order_of_their_timestamps() {
 #[should_panic(expected = "the reported time decreases from 100 to 49")]
 fn no_operation_starts_before_a_reported_time() {
     let journal = Journal::default();
-    journal.watermark(100);
+    journal.report_progress(100);
     // The system clock may go back, but the journal's must not.
-    journal.watermark(10);
+    journal.report_progress(10);
     journal.state.lock().clock.time = 0;
     journal.begin(&mut Transaction::default(), 0, 50);
-    journal.watermark(200);
+    journal.report_progress(200);
 }
 
 #[test]

@@ -377,7 +377,7 @@ impl Site {
         } else {
             let written = self.journal.written();
             if outbound.round.is_none() {
-                let (end, sent) = self.journal.watermark(now.wall_us);
+                let (end, sent) = self.journal.report_progress(now.wall_us);
                 let confirmable = self.confirmable(now);
                 let limit = |own: Marks| Marks {
                     complete: own.complete.min(confirmable.max(own.stable)),

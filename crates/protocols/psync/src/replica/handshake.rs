@@ -15,7 +15,7 @@
 //! The requests between PING and PSYNC are pipelined, as in Redis 7.0, and their replies are handled in order. Before
 //! it replies to PSYNC, a primary may send newlines to keep the link alive.
 
-use super::{Action, Fault, FullSync, RegionRole, Replica, ReplicaSettings, Resume, State};
+use super::{Action, ActivePassiveRole, Fault, FullSync, Replica, ReplicaSettings, Resume, State};
 use crate::compression::{Compression, StreamDecoder};
 use crate::encode::{command, integer};
 use crate::failover::PromotionStatus;
@@ -166,7 +166,7 @@ impl Replica {
         if settings.needs_redis_rdb {
             abilities.extend([&b"capa"[..], b"redis-rdb"]);
         }
-        self.frames = (settings.region == RegionRole::Standby).then(FrameDecoder::default);
+        self.frames = (settings.region == ActivePassiveRole::Standby).then(FrameDecoder::default);
         if self.frames.is_some() {
             abilities.extend([&b"capa"[..], b"standby"]);
         }
@@ -228,7 +228,7 @@ impl Replica {
             let takes = has_before || line.starts_with(b"+");
             if takes
                 && !has_before
-                && self.settings.region == RegionRole::Active
+                && self.settings.region == ActivePassiveRole::Active
                 && let State::Handshake(Handshake { peer: Some(peer), .. }) = &mut self.state
             {
                 // The target reported its epoch as a replica, and its promotion started the next one.

@@ -1,7 +1,7 @@
 //! STANDBY: active-passive replication between regions, on one node. `redoubt region` sends these to all nodes.
 
 use crate::help;
-use ::standby::{PEERS_MAX, RegionState, parse_addresses};
+use ::standby::{ActivePassiveState, PEERS_MAX, parse_addresses};
 use base::RunId;
 use engine::changes::Operation;
 use engine::{Args, Command, CommandError, CommandResult, Context};
@@ -91,7 +91,7 @@ const DETACH: Command = Command {
         summary: "Makes the server active and independent of other regions, which are not fenced.",
         ..ROW
     },
-    run: |cx, _| change(cx, RegionState::default()),
+    run: |cx, _| change(cx, ActivePassiveState::default()),
     subcommands: &[],
 };
 
@@ -162,7 +162,7 @@ fn promote(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     }
     let state = cx.node.role().standby().state();
     let promoted_at = if state.is_passive { Some(cx.now) } else { state.promoted_at };
-    change(cx, RegionState { promoted_at, ..state.promoted(least) })
+    change(cx, ActivePassiveState { promoted_at, ..state.promoted(least) })
 }
 
 fn enroll(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
@@ -182,7 +182,7 @@ fn fence(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 }
 
 fn adopt(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
-    let state = RegionState::parse(&String::from_utf8_lossy(args.bytes()?))
+    let state = ActivePassiveState::parse(&String::from_utf8_lossy(args.bytes()?))
         .map_err(|error| CommandError::Text(format!("ERR Invalid region state: {error}")))?;
     let role = cx.node.role();
     if !role.is_local_replica() {
@@ -198,7 +198,7 @@ fn generation(args: &mut Args<'_>) -> Result<u64, CommandError> {
     u64::try_from(args.integer()?).map_err(|_| CommandError::NotInteger)
 }
 
-fn change(cx: &mut Context<'_>, state: RegionState) -> CommandResult {
+fn change(cx: &mut Context<'_>, state: ActivePassiveState) -> CommandResult {
     let exclusive = cx.exclusive.ok_or(CommandError::Internal)?;
     cx.keys.release();
     let changed = cx.node.change_region(exclusive, state);

@@ -3,6 +3,7 @@
 //! Each section is a table in its own file. A field is a name and a function of the [`InfoContext`]. Sections and fields are
 //! in the same order as in Redis. To add a field, add a line to its section.
 
+mod active_active;
 mod clients;
 pub(super) mod context;
 mod counters;
@@ -15,7 +16,6 @@ mod lossless;
 pub(super) mod memory;
 mod persistence;
 mod process;
-mod region;
 mod replication;
 mod server;
 mod stats;
@@ -107,7 +107,7 @@ const SECTIONS: &[Section] = &[
     Section {
         by_default: false,
         by_name_only: true,
-        fields: region::FIELDS,
+        fields: active_active::FIELDS,
         ..Section::new(&["region"], "Region")
     },
     Section {

@@ -2,7 +2,7 @@
 //! The `persist` crate writes the file and reports its progress.
 
 use crate::error::CommandError;
-use crate::role::barrier::{Barrier, Watermark};
+use crate::role::barrier::{Barrier, PropagationLimit};
 use crate::waker::Waker;
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
@@ -361,7 +361,7 @@ impl AppendOnly {
         let is_lost = status.is_lost;
         drop(status);
         if is_lost {
-            barrier.publish(Watermark::Appended, Some(Offset(0)));
+            barrier.publish(PropagationLimit::Appended, Some(Offset(0)));
         }
     }
 

@@ -62,7 +62,7 @@ fn db_after(node: &Node, command: &CommandEntry, request: Request<'_>, db: DbId)
 impl Worker<'_> {
     /// Offloads all values before a command, if `tier-offload-all` is set. The thread must hold no shard lock.
     #[inline]
-    pub(super) fn offload_for_tests(&mut self) {
+    pub(super) fn apply_tier_offload_all(&mut self) {
         if self.node.settings().tier_offload_all.get()
             && !std::mem::take(&mut self.reads.has_parked)
         {

@@ -147,7 +147,7 @@ impl Worker<'_> {
     pub(super) fn update_own_gates(&mut self, command: &CommandEntry) {
         self.own_gates = 0;
         if self.node.active_gates() & gates::LIMITED != 0 {
-            self.offload_for_tests();
+            self.apply_tier_offload_all();
             self.own_gates = match self.enforce_maxmemory() {
                 EvictionResult::None => self.gates_without_memory(command),
                 EvictionResult::Waiting => command.gates.0 & gates::FULL,

@@ -16,7 +16,7 @@
 //! releases it once its offset is known to be committed, by whichever primary.
 //!
 //! A replica guarantees nothing about the writes that it applies, but a demoted primary must still honor its earlier
-//! guarantees. The watermarks therefore apply only up to the *ceiling*, the end of the log at the demotion. A full sync
+//! guarantees. The propagation limits therefore apply only up to the *ceiling*, the end of the log at the demotion. A full sync
 //! reuses offsets, and starts a new *generation*. A hold is never released in another generation or tenure than its own.
 //!
 //! `tests/barrier.rs` compiles this file with the atomics of `loom`, and contains all of its tests.
@@ -31,7 +31,7 @@ const LIFTED: u64 = u64::MAX;
 
 /// A log position that every reply may have to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Watermark {
+pub enum PropagationLimit {
     /// The offset sent to a replica that is keeping up.
     Handed,
     /// The offset stored in the append-only file. It is reset to 0 when the history is replaced.
@@ -95,7 +95,7 @@ impl Limit {
 #[derive(Debug)]
 pub struct Barrier {
     marks: Mutex<[u64; 2]>,
-    /// The lowest watermark.
+    /// The lowest propagation limit.
     floor: Limit,
     /// The monotonic time, in milliseconds, from which all replies to writes are held.
     overdue_ms: AtomicU64,
@@ -197,7 +197,7 @@ impl Barrier {
         self.stable.offset.store(0, SeqCst);
     }
 
-    /// Returns whether the watermarks hold a reply for `offset` at the monotonic time `now`. Costs two loads.
+    /// Returns whether the propagation limits hold a reply for `offset` at the monotonic time `now`. Costs two loads.
     #[inline]
     pub fn must_hold(&self, offset: Offset, now: Millis) -> bool {
         self.is_ahead(offset.0, now) && self.is_ahead_below_ceiling(offset, now)
@@ -250,8 +250,8 @@ impl Barrier {
         self.overdue_ms.swap(at, SeqCst) < at && self.floor.releases_replies()
     }
 
-    /// Moves a watermark to `at`, or deactivates it with `None`.
-    pub fn publish(&self, which: Watermark, at: Option<Offset>) -> bool {
+    /// Moves a propagation limit to `at`, or deactivates it with `None`.
+    pub fn publish(&self, which: PropagationLimit, at: Option<Offset>) -> bool {
         let mut marks = self.marks.lock();
         marks[which as usize] = at.map_or(LIFTED, |at| at.0);
         self.floor.offset.store(marks[0].min(marks[1]), SeqCst);

@@ -14,12 +14,12 @@ use cluster::{Owner, Routes, SLOTS, SlotSet};
 use conf::{Conflict, Mode};
 use keyspace::Exclusive;
 use oplog::{Batch, Framing};
-use standby::{LinkReport, RegionState, Report, SlotChange};
+use standby::{ActivePassiveState, LinkReport, Report, SlotChange};
 use std::io;
 
 /// The reason why the region state cannot change.
 #[derive(Debug, thiserror::Error)]
-pub enum RegionError {
+pub enum ActivePassiveError {
     /// The node is in the middle of a switchover within its region.
     #[error("TRYAGAIN A failover is in progress")]
     FailingOver,
@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// Any region can be fenced, because two regions must never both accept writes.
-    fn check_region(&self, state: &RegionState) -> Result<(), Conflict> {
+    fn check_region(&self, state: &ActivePassiveState) -> Result<(), Conflict> {
         if state.is_passive && !state.is_fenced() { self.check_mode(Mode::Passive) } else { Ok(()) }
     }
 
@@ -58,7 +58,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns the conflict with another mode.
-    pub fn restore_region(&self, state: RegionState) -> Result<(), Conflict> {
+    pub fn restore_region(&self, state: ActivePassiveState) -> Result<(), Conflict> {
         self.check_region(&state)?;
         if state.is_passive {
             self.apply_event(None, &Event::RestorePassive);
@@ -74,8 +74,8 @@ impl Node {
     pub fn change_region(
         &self,
         exclusive: &Exclusive<'_>,
-        state: RegionState,
-    ) -> Result<(), RegionError> {
+        state: ActivePassiveState,
+    ) -> Result<(), ActivePassiveError> {
         let role = self.role();
         let before = self.role().standby.state();
         if before == state && !role.standby.status().is_unsaved {
@@ -84,14 +84,14 @@ impl Node {
         self.check_region(&state)?;
         let changes_mode = before.is_passive != state.is_passive;
         if changes_mode && role.pause.is_failing_over() {
-            return Err(RegionError::FailingOver);
+            return Err(ActivePassiveError::FailingOver);
         }
         let is_promotion = changes_mode && role.is_standby();
         let accepts_damage = is_promotion && self.data().failure().has_failed();
         let may_accept =
             self.settings().replica_allow_incomplete_promotion.get() && !self.data().is_loading();
         if accepts_damage && !may_accept {
-            return Err(RegionError::Incomplete(
+            return Err(ActivePassiveError::Incomplete(
                 self.data().failure().reason().unwrap_or_default(),
             ));
         }
@@ -99,7 +99,7 @@ impl Node {
         let saved = self.services().standby().map_or(Ok(()), |service| service.save(&state));
         // A full disk must not leave two regions active. The error makes the promoted region repeat its request.
         if saved.is_err() && !state.is_fenced() {
-            return saved.map_err(RegionError::Save);
+            return saved.map_err(ActivePassiveError::Save);
         }
         if before.mode() != state.mode() {
             tracing::warn!("This region is now {} (generation {})", state.mode(), state.highest);
@@ -124,7 +124,7 @@ impl Node {
         if let Some(service) = self.services().standby() {
             service.wake();
         }
-        saved.map_err(RegionError::Save)
+        saved.map_err(ActivePassiveError::Save)
     }
 
     /// Makes a standby primary replicate from `source`, or stop. Does nothing on other nodes.

@@ -3,7 +3,7 @@
 use super::state::{LocalRole, RoleError};
 use super::{CONVERTING, PASSIVE, REPLICA, Role, STANDBY, SWITCHING, UNGROUPED, VOTER};
 use base::HostPort;
-use psync::replica::RegionRole;
+use psync::replica::ActivePassiveRole;
 
 impl Role {
     /// Returns whether the log comes from another node, as it also does on a standby primary. Costs one load.
@@ -123,11 +123,11 @@ impl Role {
     }
 
     /// Returns the role that the replication link announces.
-    pub fn region_role(&self) -> RegionRole {
+    pub fn region_role(&self) -> ActivePassiveRole {
         match self.summary() & (STANDBY | PASSIVE) {
-            0 => RegionRole::Active,
-            PASSIVE => RegionRole::Passive,
-            _ => RegionRole::Standby,
+            0 => ActivePassiveRole::Active,
+            PASSIVE => ActivePassiveRole::Passive,
+            _ => ActivePassiveRole::Standby,
         }
     }
 

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const SNAPSHOT_WAIT_MAX: Millis = Millis(3_000);
 
 impl Node {
-    /// Returns whether the watermarks hold a reply for `offset` at the monotonic time `now`.
+    /// Returns whether the propagation limits hold a reply for `offset` at the monotonic time `now`.
     #[inline]
     pub fn must_hold(&self, offset: Offset, now: Millis) -> bool {
         self.role().barrier.must_hold(offset, now)

@@ -2,14 +2,14 @@
 
 use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, RunId};
-use standby::{Claims, Progress, RegionState};
+use standby::{ActivePassiveState, Claims, Progress};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The state that the mutex protects.
 #[derive(Debug, Default)]
 pub struct Status {
     /// The durable state.
-    pub state: RegionState,
+    pub state: ActivePassiveState,
     /// The region is fenced, but that could not be saved.
     pub(super) is_unsaved: bool,
     /// The only replication history that a full sync from the source may install.
@@ -49,7 +49,7 @@ impl Standby {
     }
 
     /// Returns a copy of the region state.
-    pub fn state(&self) -> RegionState {
+    pub fn state(&self) -> ActivePassiveState {
         self.status().state.clone()
     }
 
@@ -58,7 +58,7 @@ impl Standby {
         self.is_regional.load(Ordering::Acquire)
     }
 
-    pub(super) fn set(&self, state: RegionState) {
+    pub(super) fn set(&self, state: ActivePassiveState) {
         let mut status = self.status();
         self.is_regional.store(state.is_regional(), Ordering::Release);
         if status.state.is_passive != state.is_passive {

@@ -56,7 +56,7 @@ pub struct DirectoryInUse {
 pub enum SettingRefused {
     /// The settings of active-active replication do not fit together.
     #[error("{0}")]
-    Regions(&'static str),
+    ActiveActive(&'static str),
     /// The cluster bus would not be authenticated.
     #[error(transparent)]
     ClusterBus(#[from] conf::UnprotectedBus),

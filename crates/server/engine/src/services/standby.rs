@@ -1,6 +1,6 @@
 //! The interface of the driver of active-passive replication.
 
-use standby::RegionState;
+use standby::ActivePassiveState;
 use std::io;
 
 /// The driver of active-passive replication.
@@ -9,7 +9,7 @@ pub trait StandbyService: Send + Sync {
     ///
     /// # Errors
     /// Returns an error that names the file if it cannot be written.
-    fn save(&self, state: &RegionState) -> io::Result<()>;
+    fn save(&self, state: &ActivePassiveState) -> io::Result<()>;
 
     /// Makes the driver act on the current state. Does not block.
     fn wake(&self);

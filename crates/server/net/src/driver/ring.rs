@@ -22,7 +22,7 @@
 mod buffers;
 mod slot_state;
 
-use super::ready::Ready;
+use super::epoll::EpollDriver;
 use super::{Driver, Event, SendCompletion};
 use crate::connection::Connection;
 use crate::output_queue::Chunk;
@@ -72,7 +72,7 @@ pub(crate) struct Ring {
     buffers: Buffers,
     slots: Vec<SlotState>,
     /// The epoll instance that watches listeners and TLS connections.
-    epoll: Ready,
+    epoll: EpollDriver,
     /// Whether a poll of the epoll descriptor must be queued before the next wait.
     is_to_be_polled: bool,
     /// Whether all connections are polled, regardless of what they want.
@@ -118,7 +118,7 @@ impl Ring {
             io,
             buffers,
             slots: Vec::new(),
-            epoll: Ready::open()?,
+            epoll: EpollDriver::open()?,
             is_to_be_polled: true,
             polls_all: false,
             wake: -1,

@@ -29,12 +29,12 @@ impl LoopState<'_> {
         let balance_max =
             self.node.memory().process().is_tight().then(|| balance() + UNSENT_BYTES_MAX);
         for _ in 0..BATCHES_MAX {
-            self.window.clear();
+            self.batch.clear();
             if self.ready.is_empty() {
                 return;
             }
             let mut at = 0;
-            while at < self.ready.len() && !self.window.is_full() {
+            while at < self.ready.len() && !self.batch.is_full() {
                 let slot = self.ready[at];
                 if self.parse(slot) {
                     self.ready.swap_remove(at);
@@ -45,7 +45,7 @@ impl LoopState<'_> {
                     at += 1;
                 }
             }
-            if self.window.pending.is_empty() {
+            if self.batch.pending.is_empty() {
                 return;
             }
             self.run_batch(balance_max);
@@ -71,7 +71,7 @@ impl LoopState<'_> {
             return true;
         }
         let limits = request_limits(self.node.settings(), &connection.session);
-        while !self.window.is_full() {
+        while !self.batch.is_full() {
             if connection.parse_held || connection.fault.is_some() {
                 // Parsing resumes after the parsed requests have executed.
                 return false;
@@ -90,16 +90,16 @@ impl LoopState<'_> {
                     let arguments = &self.arguments;
                     let db = connection.session.db;
                     let end = connection.parsed;
-                    self.window.push(slot, db, arguments, &connection.input, start..end, table);
-                    let last = self.window.pending.last();
+                    self.batch.push(slot, db, arguments, &connection.input, start..end, table);
+                    let last = self.batch.pending.last();
                     connection.parse_held = last
                         .and_then(|pending| pending.prepared.command)
-                        .is_some_and(CommandEntry::ends_window);
+                        .is_some_and(CommandEntry::ends_batch);
                 }
                 Ok(Progress::Empty { consumed }) => {
                     connection.parsed = start + consumed;
                     if !connection.skip_empty(start) {
-                        self.window.extend_last(slot, connection.parsed);
+                        self.batch.extend_last(slot, connection.parsed);
                     }
                 }
                 Ok(Progress::Incomplete { .. }) => {
@@ -107,7 +107,7 @@ impl LoopState<'_> {
                         self.await_input(slot);
                         return true;
                     }
-                    if self.window.holds(slot) {
+                    if self.batch.holds(slot) {
                         // Execute its requests first, then parse the connection again.
                         return false;
                     }
@@ -121,7 +121,7 @@ impl LoopState<'_> {
                 }
                 Err(error) => {
                     connection.fault = Some(error.message());
-                    if self.window.holds(slot) {
+                    if self.batch.holds(slot) {
                         return false;
                     }
                     self.fail_protocol(slot);
@@ -172,19 +172,19 @@ impl LoopState<'_> {
 
     /// Executes the batch, or its requests until the thread's allocation balance exceeds `balance_max`.
     fn run_batch(&mut self, balance_max: Option<i64>) {
-        let window = std::mem::take(&mut self.window);
+        let batch = std::mem::take(&mut self.batch);
         let executed =
-            if self.worker.try_enter() { self.run_requests(&window, balance_max) } else { 0 };
+            if self.worker.try_enter() { self.run_requests(&batch, balance_max) } else { 0 };
         if self.is_replaced {
             return;
         }
         self.worker.stats().requests.add(executed as u64);
-        for at in executed..window.pending.len() {
-            self.run_health_check(&window, at);
+        for at in executed..batch.pending.len() {
+            self.run_health_check(&batch, at);
         }
         self.worker.leave();
         let mut faulty = Vec::new();
-        for pending in &window.pending {
+        for pending in &batch.pending {
             if let Some(connection) = self.slots[pending.slot].as_mut()
                 && connection.fault.is_some()
                 && connection.hold == Suspension::None
@@ -195,7 +195,7 @@ impl LoopState<'_> {
         for slot in faulty {
             self.fail_protocol(slot);
         }
-        self.window = window;
+        self.batch = batch;
         self.detach_all();
     }
 

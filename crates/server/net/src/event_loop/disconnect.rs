@@ -266,7 +266,7 @@ impl LoopState<'_> {
             let Some(mut connection) = self.take_out(slot) else { continue };
             self.driver.release(slot, &mut connection);
             connection.limit_socket(None);
-            // A handshake does not wait for the watermarks, but must not reveal uncommitted data.
+            // A handshake does not wait for the propagation limits, but must not reveal uncommitted data.
             if connection.stalled_send.is_some()
                 || connection.session.info.held_tenure() != 0
                     && barrier::release_now(&mut connection, self.node) != Release::Send

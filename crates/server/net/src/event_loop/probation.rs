@@ -63,7 +63,7 @@ impl LoopState<'_> {
     #[cold]
     pub(super) fn reject_on_probation(&mut self, slot: usize, start: usize) -> bool {
         let Some(connection) = self.slots[slot].as_mut() else { return true };
-        if self.window.holds(slot) {
+        if self.batch.holds(slot) {
             // The earlier requests get their replies first.
             connection.parsed = start;
             return false;

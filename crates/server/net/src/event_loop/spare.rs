@@ -25,12 +25,10 @@ use engine::connections::loops::SPARE_THREADS_MAX;
 use engine::pipeline::Worker;
 use engine::process::placement::Slices;
 use engine::role::barrier::Hold;
-use persist::append_only::InlineWrite;
 use std::collections::VecDeque;
 use std::io;
 use std::mem::{swap, take};
 use std::num::NonZeroU64;
-use std::ops::ControlFlow;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread::{self, Thread};
@@ -312,27 +310,6 @@ impl<'n> LoopState<'n> {
     /// Drops the driver. A thread retains its worker, which has its counters and its scripts.
     fn into_worker(self) -> Worker<'n> {
         self.worker
-    }
-
-    /// Appends the new part of the log to the AOF, unless that is left to the AOF thread. Breaks if a spare thread has
-    /// taken over in the meantime.
-    #[inline(never)]
-    pub(super) fn append_log(&mut self) -> ControlFlow<()> {
-        let end = self.node.role().log().end();
-        if std::mem::replace(&mut self.seen_log_end, end) != end
-            && !self.dirty.is_empty()
-            // A send in progress would wait for the disk, which can stall indefinitely.
-            && !self.driver.has_sends()
-            && let Some(write) = InlineWrite::begin(self.node, self.now)
-            && let Ok(ticket) = self.begin_operation(Operation::AofWrite)
-        {
-            write.run();
-            if let Some(stall) = self.end_operation(ticket) {
-                self.end_stall(stall, None);
-                return ControlFlow::Break(());
-            }
-        }
-        ControlFlow::Continue(())
     }
 
     /// Leaves the connections to the spare threads until [`LoopState::end_operation`].

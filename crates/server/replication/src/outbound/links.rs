@@ -15,7 +15,7 @@ use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
 use conf::ClassLimit;
 use engine::Node;
-use engine::role::barrier::Watermark;
+use engine::role::barrier::PropagationLimit;
 use oplog::ReadError;
 use psync::history::History;
 use std::collections::BTreeMap;
@@ -224,7 +224,7 @@ impl Links {
         let lives = |client: &u64| !ended.iter().any(|(ended, _)| ended == client);
         let living = self.by_client.iter().filter(|(client, _)| lives(client));
         let handed = living.filter_map(|(_, link)| link.handed()).max();
-        if node.role().barrier().publish(Watermark::Handed, handed) {
+        if node.role().barrier().publish(PropagationLimit::Handed, handed) {
             node.connections().loops().wake();
         }
     }

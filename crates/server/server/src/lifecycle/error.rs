@@ -40,7 +40,7 @@ pub(crate) enum StartError {
     #[error("Cannot start as a replica: {0}")]
     Role(engine::role::RoleError),
     #[error("Cannot start active-active replication: {0}")]
-    RegionSettings(&'static str),
+    ActiveActiveSettings(&'static str),
     #[error("{0}\nFailed to configure TLS; check the tls-* settings.")]
     Tls(#[from] TlsSetupError),
     #[error(transparent)]

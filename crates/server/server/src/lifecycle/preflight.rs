@@ -80,7 +80,7 @@ fn configure_regions(ready: &PreparedConfig) -> Result<(), StartError> {
         settings.replicaof.set(None);
     }
     conf::Mode::check(|mode| settings.enables(mode))?;
-    settings.check_regions().map_err(StartError::RegionSettings)
+    settings.check_regions().map_err(StartError::ActiveActiveSettings)
 }
 
 fn require_listener(settings: &conf::Settings) -> Result<(), StartError> {

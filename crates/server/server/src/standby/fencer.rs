@@ -4,7 +4,7 @@ use super::calls::Calls;
 use base::{HostPort, Millis, clock};
 use engine::Node;
 use net::peer::Login;
-use standby::{FenceRequest, FenceStep, RegionState, Report};
+use standby::{ActivePassiveState, FenceRequest, FenceStep, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ const WATCH_PERIOD: Millis = Millis(1_000);
 /// The progress of fencing in one generation.
 pub(super) struct Fencer {
     node: Arc<Node>,
-    state: RegionState,
+    state: ActivePassiveState,
     calls: Calls<FenceRequest>,
     /// The servers of the other regions, and the next request to each, if it needs one.
     servers: BTreeMap<HostPort, Option<FenceRequest>>,
@@ -26,7 +26,7 @@ pub(super) struct Fencer {
 }
 
 impl Fencer {
-    pub(super) fn new(node: &Arc<Node>, state: &RegionState) -> Fencer {
+    pub(super) fn new(node: &Arc<Node>, state: &ActivePassiveState) -> Fencer {
         // A promotion changes the state before the replication ID, with exclusive access. In between, the former source would
         // appear to replicate from this region, and never be contacted again.
         node.data().keyspace().global_lock.wait_for_readers();
@@ -44,7 +44,7 @@ impl Fencer {
         }
     }
 
-    pub(super) fn state(&self) -> &RegionState {
+    pub(super) fn state(&self) -> &ActivePassiveState {
         &self.state
     }
 
@@ -139,7 +139,7 @@ impl Fencer {
         self.servers.insert(address, next);
     }
 
-    fn change_state(&self, other: &HostPort, state: RegionState) {
+    fn change_state(&self, other: &HostPort, state: ActivePassiveState) {
         let exclusive = self.node.data().keyspace().global_lock.exclusive();
         // A command may have changed the state since this fencer was created.
         if self.node.role().standby().state() == self.state

@@ -7,7 +7,7 @@ use engine::Node;
 use keyspace::Slot;
 use net::peer::Login;
 use persist::snapshot::SaveFailure;
-use standby::{RegionState, Report, SyncPlan, decide};
+use standby::{ActivePassiveState, Report, SyncPlan, decide};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ enum FollowError {
     #[error("cannot save the local data first: {0}")]
     Save(Rc<SaveFailure>),
     #[error(transparent)]
-    State(engine::role::passive::RegionError),
+    State(engine::role::passive::ActivePassiveError),
 }
 
 /// The interval between queries of the source, or of all servers while there is no source.
@@ -264,7 +264,7 @@ impl Follower {
 
     fn change_state(
         &self,
-        change: impl Fn(&RegionState) -> RegionState,
+        change: impl Fn(&ActivePassiveState) -> ActivePassiveState,
     ) -> Result<(), FollowError> {
         let changed = || {
             let state = self.node.role().standby().state();
@@ -279,7 +279,7 @@ impl Follower {
     }
 
     /// Returns whether no command has changed the source or promoted the region since this driver was created.
-    fn is_current(&self, state: &RegionState) -> bool {
+    fn is_current(&self, state: &ActivePassiveState) -> bool {
         state.is_passive && state.peers == self.peers()
     }
 

@@ -5,7 +5,7 @@ use base::{HostPort, Millis, clock};
 use engine::Node;
 use net::peer::Login;
 use psync::failover::is_promotable;
-use standby::RegionState;
+use standby::ActivePassiveState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const RETRY_PERIOD: Millis = Millis(500);
 
 #[derive(Default)]
 struct Delivery {
-    state: RegionState,
+    state: ActivePassiveState,
     due: Millis,
     has_failed: bool,
 }
@@ -24,7 +24,7 @@ struct Delivery {
 /// The state that was last sent to each replica.
 pub(super) struct Replicas {
     node: Arc<Node>,
-    calls: Calls<RegionState>,
+    calls: Calls<ActivePassiveState>,
     deliveries: BTreeMap<HostPort, Delivery>,
 }
 
@@ -34,7 +34,7 @@ impl Replicas {
         Replicas { node: Arc::clone(node), calls, deliveries: BTreeMap::new() }
     }
 
-    pub(super) fn poll(&mut self, state: &RegionState) {
+    pub(super) fn poll(&mut self, state: &ActivePassiveState) {
         let now = clock::monotonic();
         while let Some((address, state, reply)) = self.calls.receive() {
             self.calls.close(&address);

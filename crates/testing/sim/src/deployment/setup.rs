@@ -105,7 +105,7 @@ pub(super) struct Shard {
 
 /// An active-active region: a single server, a group with sentinels, or a cluster.
 #[derive(Debug)]
-pub(super) struct Region {
+pub(super) struct ActiveActiveRegion {
     pub(super) nodes: Range<HostId>,
     pub(super) is_cluster: bool,
     /// The positions in [`Setup::shards`].
@@ -119,7 +119,7 @@ pub(super) struct Setup {
     pub(super) topology: Topology,
     pub(super) shards: Vec<Shard>,
     /// The active-active regions, if any.
-    pub(super) regions: Vec<Region>,
+    pub(super) regions: Vec<ActiveActiveRegion>,
     pub(super) faults: Vec<Fault>,
     /// The node whose sentinel is Redis.
     pub(super) redis_sentinel: Option<HostId>,
@@ -172,7 +172,7 @@ impl Shard {
     }
 }
 
-impl Region {
+impl ActiveActiveRegion {
     pub(super) fn has_replicas(&self) -> bool {
         self.nodes.len() > self.shards.len()
     }

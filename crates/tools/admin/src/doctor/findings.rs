@@ -5,13 +5,13 @@
 
 mod candidates;
 mod cluster;
+mod cross_region;
 mod encryption;
 mod kept_files;
 mod lossless;
 mod memory;
 mod migration;
 mod no_primary;
-mod regions;
 mod replicas;
 mod search;
 mod sentinels;
@@ -89,7 +89,7 @@ const RULES: &[Rule] = &[
     lossless::mixed_shards,
     lossless::contested_slots,
     unreachable::failed_nodes,
-    regions::modes,
+    cross_region::modes,
     cluster::slots,
     |all, found| cluster::primaries_without_replicas(&lossless::asynchronous(all), found),
     |all, found| cluster::no_election(&lossless::asynchronous(all), found),
@@ -113,8 +113,8 @@ const RULES: &[Rule] = &[
     syncs::endless,
     syncs::repeated_resyncs,
     syncs::broken_link,
-    regions::links,
-    regions::conflicts,
+    cross_region::links,
+    cross_region::conflicts,
     tier::blocked,
     tier::untiered_replica,
     memory::full,

@@ -29,7 +29,7 @@ pub(super) fn read(
     let mut settings = read_settings(fields, "settings", spec.settings.as_ref())?;
     let has_tier = [&settings, &shared].iter().any(|one| settings::has(one, "storage-provider"));
     check_modes(fields, &spec, has_tier)?;
-    let region = super::regions::read(fields, &mut spec, &mut settings)?;
+    let region = super::cross_region::read(fields, &mut spec, &mut settings)?;
     let mut operations = operations::take(fields, &mut spec, &mut settings)?;
     let settings = shared_settings::overridden(shared.clone(), settings);
     operations.shared_settings = shared;

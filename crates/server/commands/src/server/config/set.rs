@@ -137,7 +137,7 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
                 });
             }
         }
-        Action::RegionPeers => settings.check_regions().map_err(SettingRefused::Regions)?,
+        Action::RegionPeers => settings.check_regions().map_err(SettingRefused::ActiveActive)?,
         Action::Gates => {
             node.apply_settings();
             node.connections().loops().wake();

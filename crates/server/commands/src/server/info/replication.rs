@@ -7,7 +7,7 @@ use base::{HostPort, Millis, Offset};
 use engine::persistence::disk_health::DiskStatus;
 use engine::role::replication::{ApplyErrors, LinkState};
 use engine::services::ClusterService;
-use standby::{LinkReport, RegionState};
+use standby::{ActivePassiveState, LinkReport};
 use std::fmt::Write;
 
 /// The section for a client of the endpoint. `connected_slaves` is the number of replicas that every shard has.
@@ -185,7 +185,10 @@ fn role(info: &InfoContext<'_>) -> &'static str {
     }
 }
 
-fn of_region(info: &InfoContext<'_>, value: impl FnOnce(&RegionState) -> String) -> Option<String> {
+fn of_region(
+    info: &InfoContext<'_>,
+    value: impl FnOnce(&ActivePassiveState) -> String,
+) -> Option<String> {
     let standby = info.node.role().standby();
     standby.is_regional().then(|| value(&standby.state()))
 }

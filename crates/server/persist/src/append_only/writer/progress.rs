@@ -7,7 +7,7 @@ use base::{Millis, Offset};
 use conf::AppendFsync;
 use engine::Node;
 use engine::persistence::append_only::{CompletedRewrite, Durability, FileProgress};
-use engine::role::barrier::Watermark;
+use engine::role::barrier::PropagationLimit;
 use std::io;
 use std::sync::Arc;
 use std::thread;
@@ -191,12 +191,12 @@ impl Writer {
         }
         let at =
             listed.map(|open| if always { open.offsets.synced() } else { open.offsets.written() });
-        if self.node.role().barrier().publish(Watermark::Appended, at) {
+        if self.node.role().barrier().publish(PropagationLimit::Appended, at) {
             self.node.connections().loops().wake();
         }
         if listed.is_some_and(|open| !open.reader.is_current()) {
             // The history was just replaced, so the published offset is not valid in the new one.
-            self.node.role().barrier().publish(Watermark::Appended, Some(Offset(0)));
+            self.node.role().barrier().publish(PropagationLimit::Appended, Some(Offset(0)));
         }
     }
 }

@@ -94,7 +94,7 @@ fn a_backup_neither_holds_nor_releases_replies() {
     assert_eq!(shared.write(b"1"), received(&mut backup));
     assert!(
         !shared.node.role().barrier().must_hold(Offset(u64::MAX), Millis(0)),
-        "no watermark is set"
+        "no propagation limit is set"
     );
 
     // The replica still has part of the log to read when the backup has been sent all of it.

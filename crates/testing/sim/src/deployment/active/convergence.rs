@@ -5,7 +5,7 @@ use super::workload::expand;
 use super::world::ActiveWorld;
 use crate::deployment::connection::{field, text};
 use crate::deployment::convergence::BOUND;
-use crate::deployment::setup::{PORT, Region};
+use crate::deployment::setup::{ActiveActiveRegion, PORT};
 use crate::deployment::world::{Checked, Violation, require};
 use crate::kernel::HostId;
 use resp::Value;
@@ -112,7 +112,11 @@ impl ActiveWorld<'_> {
         format!("{value:.VALUE_CHARACTERS$} (node {node}, digest and expiry time {state})")
     }
 
-    async fn read_contents(&self, region: &Region, primaries: &[HostId]) -> Checked<Contents> {
+    async fn read_contents(
+        &self,
+        region: &ActiveActiveRegion,
+        primaries: &[HostId],
+    ) -> Checked<Contents> {
         if region.is_cluster {
             self.check_slots(region.nodes.clone()).await?;
         }

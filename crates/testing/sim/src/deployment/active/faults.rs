@@ -4,7 +4,7 @@ use super::layout::{LONG_CATCH_UP, TAGS};
 use super::world::{ActiveWorld, Risk};
 use crate::deployment::faults::Fault;
 use crate::deployment::rounds::Strike;
-use crate::deployment::setup::{PORT, Region, SENTINEL_PORT};
+use crate::deployment::setup::{ActiveActiveRegion, PORT, SENTINEL_PORT};
 use crate::deployment::world::{Checked, World};
 use crate::kernel::HostId;
 use futures_util::FutureExt;
@@ -80,11 +80,11 @@ impl ActiveWorld<'_> {
         }
     }
 
-    pub(super) fn pick_node(&self, region: &Region) -> HostId {
+    pub(super) fn pick_node(&self, region: &ActiveActiveRegion) -> HostId {
         self.pick(&region.nodes.clone().collect::<Vec<_>>())
     }
 
-    fn risk(&self, fault: Fault, region: &Region) -> Risk {
+    fn risk(&self, fault: Fault, region: &ActiveActiveRegion) -> Risk {
         let may_fail_over = region.has_replicas()
             && !matches!(fault, Fault::RegionPartition | Fault::Reconfiguration);
         let is_durable =
@@ -136,7 +136,10 @@ impl ActiveWorld<'_> {
     }
 
     /// Returns the paths between a region and one or all of the others, in one or both directions.
-    fn draw_partition(&self, region: &Region) -> impl Iterator<Item = (HostId, HostId)> {
+    fn draw_partition(
+        &self,
+        region: &ActiveActiveRegion,
+    ) -> impl Iterator<Item = (HostId, HostId)> {
         let mut others: Vec<_> =
             self.setup.nodes().filter(|node| !region.nodes.contains(node)).collect();
         if self.one_in(2) {

@@ -1,7 +1,9 @@
 //! The regions that a seed draws: their servers, settings and faults.
 
 use crate::deployment::faults::Fault;
-use crate::deployment::setup::{Options, PERSISTENCE, Region, Setup, Shard, Topology, endpoint};
+use crate::deployment::setup::{
+    ActiveActiveRegion, Options, PERSISTENCE, Setup, Shard, Topology, endpoint,
+};
 use crate::draw::pick;
 use crate::kernel::HostId;
 use base::random::Random;
@@ -33,7 +35,7 @@ const OPTIONAL: [&str; 6] = [
 
 impl Setup {
     pub(in crate::deployment) fn draw_active(options: &Options, random: &mut Random) -> Setup {
-        let mut regions = Vec::<Region>::new();
+        let mut regions = Vec::<ActiveActiveRegion>::new();
         let mut shards = Vec::new();
         let shapes = if random.one_in(2) { &SHAPES[..3] } else { &SHAPES };
         for remaining in (0..pick(random, &[2, 2, 3, 3, 4, 5])).rev() {
@@ -41,7 +43,7 @@ impl Setup {
             let mut fitting = shapes.to_vec();
             fitting.retain(|(count, size)| first + count * size + remaining <= NODES_MAX);
             let (count, size) = pick(random, &fitting);
-            regions.push(Region {
+            regions.push(ActiveActiveRegion {
                 nodes: first..first + count * size,
                 is_cluster: count > 1,
                 shards: shards.len()..shards.len() + count,
@@ -92,11 +94,11 @@ impl Setup {
         self.regions.partition_point(|region| region.nodes.end <= node)
     }
 
-    pub(super) fn region_of(&self, node: HostId) -> &Region {
+    pub(super) fn region_of(&self, node: HostId) -> &ActiveActiveRegion {
         &self.regions[self.region_index(node)]
     }
 
-    pub(super) fn shards_of(&self, region: &Region) -> &[Shard] {
+    pub(super) fn shards_of(&self, region: &ActiveActiveRegion) -> &[Shard] {
         &self.shards[region.shards.clone()]
     }
 

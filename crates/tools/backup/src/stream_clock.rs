@@ -20,7 +20,7 @@ const MARKS_MAX: usize = 64;
 /// A Unix time, and an offset that the server had not passed at that time.
 type Mark = (Millis, Offset);
 
-pub(crate) struct Watermark {
+pub(crate) struct StreamClock {
     /// The server that sends the stream.
     server: Option<HostPort>,
     /// The mark that the stream has not reached yet.
@@ -35,11 +35,11 @@ pub(crate) struct Watermark {
     link_down_since: Option<Millis>,
 }
 
-impl Watermark {
-    /// A watermark for a log that is complete until the Unix time `until`.
-    pub(crate) fn new(until: Millis) -> Watermark {
+impl StreamClock {
+    /// A clock for a log that is complete until the Unix time `until`.
+    pub(crate) fn new(until: Millis) -> StreamClock {
         let received = VecDeque::new();
-        Watermark {
+        StreamClock {
             server: None,
             pending: None,
             received,

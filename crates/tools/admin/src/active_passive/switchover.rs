@@ -7,7 +7,7 @@
 //! most one of several switchovers succeeds.
 
 use super::operations::await_sync;
-use super::survey::{Endpoint, Region, Server};
+use super::survey::{ActivePassiveRegion, Endpoint, Server};
 use base::{Millis, clock};
 use std::thread;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) fn switch_over(
     timeout: Millis,
     print: &mut dyn FnMut(String),
 ) -> Result<(), String> {
-    let mut new = Region::survey(passive)?;
+    let mut new = ActivePassiveRegion::survey(passive)?;
     new.check_primaries()?;
     let standby = new.primaries().into_iter().find(|server| server.report.state.is_passive);
     let standby = standby.ok_or_else(|| format!("{} is already active", new.name))?;
@@ -36,7 +36,7 @@ pub(crate) fn switch_over(
     }
     let stored = Endpoint { addresses: standby.report.state.peers.clone(), ..passive.clone() };
     let active = active.unwrap_or(&stored);
-    let mut old = Region::survey(active).map_err(|failure| {
+    let mut old = ActivePassiveRegion::survey(active).map_err(|failure| {
         format!("cannot find the active region ({failure}). Pass its address as ACTIVE or, if it is lost, use redoubt region promote")
     })?;
     old.check_primaries()?;
@@ -74,7 +74,11 @@ fn is_promoted(server: &Server) -> bool {
 }
 
 /// Fails if a shard of `old` has given up the active role to a region other than `new`, which is at `endpoint`.
-fn check_successor(new: &Region, old: &Region, endpoint: &Endpoint) -> Result<(), String> {
+fn check_successor(
+    new: &ActivePassiveRegion,
+    old: &ActivePassiveRegion,
+    endpoint: &Endpoint,
+) -> Result<(), String> {
     for Server { address, report, .. } in old.primaries() {
         let is_finished = new.counterpart(report).is_some_and(is_promoted);
         if !report.state.is_passive
@@ -97,7 +101,11 @@ fn check_successor(new: &Region, old: &Region, endpoint: &Endpoint) -> Result<()
 }
 
 /// Waits until every shard is likely to catch up in time. A link that is reconnecting gets `timeout` to do so.
-fn await_readiness(new: &mut Region, old: &mut Region, timeout: Millis) -> Result<(), String> {
+fn await_readiness(
+    new: &mut ActivePassiveRegion,
+    old: &mut ActivePassiveRegion,
+    timeout: Millis,
+) -> Result<(), String> {
     let deadline = clock::monotonic() + timeout;
     while let Some(cause) = check(new, old, timeout)? {
         if clock::monotonic() >= deadline {
@@ -111,7 +119,11 @@ fn await_readiness(new: &mut Region, old: &mut Region, timeout: Millis) -> Resul
 }
 
 /// Fails if the regions do not belong together. Otherwise returns why a shard is not ready, if one is not.
-fn check(new: &Region, old: &Region, timeout: Millis) -> Result<Option<String>, String> {
+fn check(
+    new: &ActivePassiveRegion,
+    old: &ActivePassiveRegion,
+    timeout: Millis,
+) -> Result<Option<String>, String> {
     if let Some(server) = old.primaries().iter().find(|one| new.counterpart(&one.report).is_none())
     {
         return Err(format!("no shard of {} has synced with {}", new.name, server.address));
@@ -138,7 +150,11 @@ fn check(new: &Region, old: &Region, timeout: Millis) -> Result<Option<String>, 
 }
 
 /// Waits until every shard of `new` has the last write and the slots of its source in `old`.
-fn drain(new: &mut Region, old: &Region, deadline: Millis) -> Result<(), String> {
+fn drain(
+    new: &mut ActivePassiveRegion,
+    old: &ActivePassiveRegion,
+    deadline: Millis,
+) -> Result<(), String> {
     loop {
         new.send_to_primaries(&["STATE"])?;
         new.check_primaries()?;
@@ -163,11 +179,11 @@ fn drain(new: &mut Region, old: &Region, deadline: Millis) -> Result<(), String>
 fn roll_back(
     active: &Endpoint,
     failure: &str,
-    precondition: impl Fn(&Region) -> Result<(), String>,
+    precondition: impl Fn(&ActivePassiveRegion) -> Result<(), String>,
     print: &mut dyn FnMut(String),
 ) -> String {
     // A reply may still be pending on the earlier connections.
-    let resumed = Region::survey(active).and_then(|mut old| {
+    let resumed = ActivePassiveRegion::survey(active).and_then(|mut old| {
         precondition(&old)?;
         let generation = old.next_generation().to_string();
         let promoted = old.send_to_primaries(&["PROMOTE", &generation]);

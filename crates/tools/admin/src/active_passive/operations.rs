@@ -1,6 +1,6 @@
 //! The operations on a single region: replicate, promote, detach and status.
 
-use super::survey::{Endpoint, Region, Server};
+use super::survey::{ActivePassiveRegion, Endpoint, Server};
 use base::{Millis, clock};
 use standby::{Refusal, Report, SyncPlan, counterpart, decide};
 use std::thread;
@@ -27,8 +27,8 @@ pub(crate) fn replicate(
     discards: bool,
     print: &mut dyn FnMut(String),
 ) -> Result<(), String> {
-    let mut passive = Region::survey(target)?;
-    let active = Region::survey(source)?;
+    let mut passive = ActivePassiveRegion::survey(target)?;
+    let active = ActivePassiveRegion::survey(source)?;
     for region in [&passive, &active] {
         region.check_primaries()?;
         region.warn(print);
@@ -56,7 +56,7 @@ pub(crate) fn replicate(
 }
 
 /// Returns the primary of `active` that the shard of `local` replicates from.
-fn pair<'a>(local: &Report, active: &'a Region) -> Result<&'a Server, Refusal> {
+fn pair<'a>(local: &Report, active: &'a ActivePassiveRegion) -> Result<&'a Server, Refusal> {
     let primaries = active.primaries();
     let first = primaries.first().ok_or(Refusal::Passive)?;
     if local.shards.is_empty() || first.report.shards.is_empty() {
@@ -68,7 +68,12 @@ fn pair<'a>(local: &Report, active: &'a Region) -> Result<&'a Server, Refusal> {
 }
 
 /// Checks that `local` may replicate from `source`. Returns whether that drops data.
-fn check(local: &Report, source: &Server, own: &Region, discards: bool) -> Result<bool, Refusal> {
+fn check(
+    local: &Report,
+    source: &Server,
+    own: &ActivePassiveRegion,
+    discards: bool,
+) -> Result<bool, Refusal> {
     let source = &source.report;
     if own.servers.iter().any(|server| server.report.identity.node == source.identity.node) {
         return Err(Refusal::SameRegion);
@@ -89,7 +94,7 @@ fn check(local: &Report, source: &Server, own: &Region, discards: bool) -> Resul
 /// Waits until every shard of a passive region replicates. A full sync has no time limit.
 pub(super) fn await_sync(
     endpoint: &Endpoint,
-    mut region: Region,
+    mut region: ActivePassiveRegion,
     print: &mut dyn FnMut(String),
 ) -> Result<(), String> {
     let mut last_good = clock::monotonic();
@@ -117,7 +122,9 @@ pub(super) fn await_sync(
                 return Err(format!("{failure}. The region stays read-only and keeps retrying"));
             }
             // A failover may have replaced a primary.
-            Some(_) if queried.is_err() => region = Region::survey(endpoint).unwrap_or(region),
+            Some(_) if queried.is_err() => {
+                region = ActivePassiveRegion::survey(endpoint).unwrap_or(region)
+            }
             Some(_) => {}
         }
     }
@@ -134,7 +141,7 @@ pub(super) fn promote(
     is_forced: bool,
     print: &mut dyn FnMut(String),
 ) -> Result<(), String> {
-    let mut region = Region::survey(endpoint)?;
+    let mut region = ActivePassiveRegion::survey(endpoint)?;
     let began = clock::monotonic();
     while let Err(failure) = region.check_primaries() {
         if is_forced && !region.primaries().is_empty() {
@@ -145,7 +152,7 @@ pub(super) fn promote(
             return Err(failure);
         }
         thread::sleep(POLL_INTERVAL);
-        region = Region::survey(endpoint)?;
+        region = ActivePassiveRegion::survey(endpoint)?;
     }
     if region.servers.iter().all(|server| !server.report.state.is_regional()) {
         return Err(format!("{} does not replicate from another region", region.name));
@@ -166,7 +173,7 @@ pub(super) fn promote(
 }
 
 /// Fails if a standby primary still gets replies from its source, or another region has been promoted.
-fn check_source_is_lost(region: &mut Region) -> Result<(), String> {
+fn check_source_is_lost(region: &mut ActivePassiveRegion) -> Result<(), String> {
     if let Some(server) = region.primaries().iter().find(|one| one.report.state.is_fenced()) {
         return Err(format!(
             "{} was fenced because another region has been promoted. Use redoubt region replicate \
@@ -195,7 +202,7 @@ fn check_source_is_lost(region: &mut Region) -> Result<(), String> {
 }
 
 /// Fails if a shard may have lost its copy, because the promotion would fence the only region that has the data.
-fn check_has_data(region: &Region) -> Result<(), String> {
+fn check_has_data(region: &ActivePassiveRegion) -> Result<(), String> {
     match region.primaries().into_iter().find(|server| server.report.is_unsynced_and_empty()) {
         Some(server) => Err(format!(
             "{} has no keys, and has not synced since it started or became the primary. Recover \
@@ -228,7 +235,7 @@ fn loss(server: &Server) -> String {
 
 /// Makes a region independent.
 pub(super) fn detach(endpoint: &Endpoint, print: &mut dyn FnMut(String)) -> Result<(), String> {
-    let mut region = Region::survey(endpoint)?;
+    let mut region = ActivePassiveRegion::survey(endpoint)?;
     region.check_primaries()?;
     if let Some((address, cause)) = region.unreachable.first() {
         // A detached primary does not pass its state on.
@@ -242,7 +249,7 @@ pub(super) fn detach(endpoint: &Endpoint, print: &mut dyn FnMut(String)) -> Resu
 
 /// Prints the state of each shard.
 pub(super) fn status(endpoint: &Endpoint, print: &mut dyn FnMut(String)) -> Result<(), String> {
-    let region = Region::survey(endpoint)?;
+    let region = ActivePassiveRegion::survey(endpoint)?;
     region.primaries().into_iter().for_each(|server| print(describe(server)));
     region.warn(print);
     region.check_primaries()?;

@@ -25,7 +25,7 @@ pub(crate) const SERIES: [(&str, &str, Kind, f64); 15] = [
 
 /// A link to another region: that of a standby primary to its source, or one to an active-active peer.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct RegionLink<'a> {
+pub struct CrossRegionLink<'a> {
     /// The link is that of a standby primary.
     pub is_standby: bool,
     /// The name of the other region, or else its address. Empty if a standby primary has no source.
@@ -39,10 +39,10 @@ pub struct RegionLink<'a> {
     pending_elements: Option<f64>,
 }
 
-impl<'a> RegionLink<'a> {
+impl<'a> CrossRegionLink<'a> {
     /// Returns the links of the server that has sent `info`. Only primaries have any.
-    pub fn all(info: &Info<'a>) -> Vec<RegionLink<'a>> {
-        let standby = info.find("standby_link_up").map(|is_up| RegionLink {
+    pub fn all(info: &Info<'a>) -> Vec<CrossRegionLink<'a>> {
+        let standby = info.find("standby_link_up").map(|is_up| CrossRegionLink {
             is_standby: true,
             peer: info.get("standby_source"),
             state: match (is_up, info.find("standby_source"), info.find("standby_last_error")) {
@@ -57,7 +57,7 @@ impl<'a> RegionLink<'a> {
         let peers = info.lines.iter().filter_map(|&(_, field, value)| {
             field.strip_prefix("region_peer")?.parse::<u32>().ok()?;
             let number = |name| column(value, name)?.parse().ok();
-            Some(RegionLink {
+            Some(CrossRegionLink {
                 is_standby: false,
                 peer: column(value, "name")
                     .filter(|name| !name.is_empty())
@@ -79,7 +79,7 @@ pub(super) fn collect(page: &mut Page, info: &Info<'_>) {
             page.number(name, kind, number / divisor, &[]);
         }
     }
-    for link in RegionLink::all(info).iter().filter(|link| !link.is_standby) {
+    for link in CrossRegionLink::all(info).iter().filter(|link| !link.is_standby) {
         let labels = [("peer", link.peer)];
         page.gauge("region_peer_link_up", f64::from(link.state != "down"), &labels);
         page.gauge("region_peer_lag_seconds", link.lag_ms.unwrap_or(0.0) / 1e3, &labels);
@@ -97,7 +97,7 @@ pub(crate) fn summary(info: &Info<'_>) -> Vec<(String, bool)> {
     if let Some(name) = info.find("region_name") {
         lines.push((format!("region {name}, {} conflicts", info.get("region_conflicts")), false));
     }
-    for link in RegionLink::all(info) {
+    for link in CrossRegionLink::all(info) {
         let peer = if link.peer.is_empty() { "the active region" } else { link.peer };
         let lag = link.lag_ms.map(|lag| format!(", lag {lag} ms")).unwrap_or_default();
         let error = if link.error.is_empty() { String::new() } else { format!(": {}", link.error) };

@@ -2,7 +2,7 @@
 
 use super::{Finding, Step};
 use crate::doctor::topology::{Server, Topology};
-use exporter::{Info, RegionLink};
+use exporter::{CrossRegionLink, Info};
 
 /// The lag from which a link is reported.
 const LAG_MS_MIN: f64 = 10_000.0;
@@ -54,7 +54,7 @@ pub(super) fn modes(topology: &Topology, findings: &mut Vec<Finding>) {
 /// A link to another region is down or lags.
 pub(super) fn links(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in topology.servers.iter().filter(|one| one.text("standby_mode") != "fenced") {
-        for link in RegionLink::all(&Info::read(&server.info)) {
+        for link in CrossRegionLink::all(&Info::read(&server.info)) {
             let peer = if link.peer.is_empty() { "the active region" } else { link.peer };
             let lag = link.lag_ms.map(|lag| format!("the lag is {lag} ms"));
             let error = Some(link.error.to_owned()).filter(|error| !error.is_empty());

@@ -1,6 +1,6 @@
 //! REGION DEFINE and REGION DEFINITIONS: carry the records of [shared definitions](engine::definitions) within a region.
 
-use super::region::{INTERNAL, require_stream};
+use super::active_active::{INTERNAL, require_stream};
 use engine::definitions::Offer;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, ReplyShape};

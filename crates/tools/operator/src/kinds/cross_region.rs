@@ -5,7 +5,7 @@ use super::api::{self, Spec};
 use super::cluster::secret_key;
 use super::settings::{self, Settings};
 use super::{Fields, ManifestError};
-use crate::facts::RegionLink;
+use crate::facts::CrossRegionLink;
 use standby::{PEERS_MAX, parse_addresses};
 
 /// Takes these fields out of `spec`, and adds the settings that they imply.
@@ -13,7 +13,7 @@ pub(super) fn read(
     fields: &Fields,
     spec: &mut Spec,
     settings: &mut Settings,
-) -> Result<Option<RegionLink>, ManifestError> {
+) -> Result<Option<CrossRegionLink>, ManifestError> {
     if let Some(regions) = spec.active_active.take() {
         return active_active(fields, regions, settings).map(Some);
     }
@@ -35,7 +35,7 @@ pub(super) fn read(
             fields.refused("replicaOf.masterName", "is not used with standby; list servers")
         );
     }
-    Ok(Some(RegionLink {
+    Ok(Some(CrossRegionLink {
         standby_of: addresses(fields, "replicaOf.addresses", &source.addresses)?,
         discards: source.discard.unwrap_or(false),
         password: password(source.password),
@@ -46,7 +46,7 @@ fn active_active(
     fields: &Fields,
     regions: api::ActiveActive,
     settings: &mut Settings,
-) -> Result<RegionLink, ManifestError> {
+) -> Result<CrossRegionLink, ManifestError> {
     if settings::has(settings, "region-name") || settings::has(settings, "region-peers") {
         return Err(
             fields.refused("activeActive", "replaces the settings region-name and region-peers")
@@ -77,7 +77,7 @@ fn active_active(
     }
     settings.push(("region-name".to_owned(), regions.region));
     settings.push(("region-peers".to_owned(), peers.join(" ")));
-    Ok(RegionLink { password: password(regions.password), ..RegionLink::default() })
+    Ok(CrossRegionLink { password: password(regions.password), ..CrossRegionLink::default() })
 }
 
 fn addresses(fields: &Fields, path: &str, addresses: &[String]) -> Result<String, ManifestError> {

@@ -17,16 +17,16 @@ const LINKS: u64 = u64::MAX - 1;
 const LISTENERS: u64 = u64::MAX - 1024;
 
 /// An epoll instance and the events last returned by it.
-pub(crate) struct Ready {
+pub(crate) struct EpollDriver {
     epoll: OwnedFd,
     events: Vec<epoll::Event>,
     next: usize,
 }
 
-impl Ready {
-    pub(crate) fn open() -> io::Result<Ready> {
+impl EpollDriver {
+    pub(crate) fn open() -> io::Result<EpollDriver> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        Ok(Ready { epoll, events: Vec::with_capacity(EVENTS_MAX), next: 0 })
+        Ok(EpollDriver { epoll, events: Vec::with_capacity(EVENTS_MAX), next: 0 })
     }
 
     fn add_as(&self, fd: BorrowedFd<'_>, data: u64) -> io::Result<()> {
@@ -36,13 +36,13 @@ impl Ready {
 }
 
 /// The descriptor can be polled. It is readable when events are pending.
-impl AsRawFd for Ready {
+impl AsRawFd for EpollDriver {
     fn as_raw_fd(&self) -> RawFd {
         self.epoll.as_raw_fd()
     }
 }
 
-impl Driver for Ready {
+impl Driver for EpollDriver {
     fn name(&self) -> &'static str {
         "epoll"
     }

@@ -5,7 +5,7 @@ use super::report::Round;
 use super::target::Target;
 use super::writes::Writer;
 use super::{SETTLE_TIME, group};
-use crate::region::{Endpoint, Region, switch_over};
+use crate::active_passive::{ActivePassiveRegion, Endpoint, switch_over};
 use base::{Millis, clock};
 use client::{ConnectionConfig, Group};
 use std::thread;
@@ -14,32 +14,32 @@ use std::thread;
 const CATCH_UP_MAX: Millis = Millis(30_000);
 
 /// The two regions, and the roles that they have before the next round.
-pub(super) struct Regions {
+pub(super) struct ActivePassivePair {
     passive: Endpoint,
     active: Endpoint,
 }
 
-impl Regions {
+impl ActivePassivePair {
     /// Finds the source of the passive region at `options.address`.
     pub(super) fn discover(
         config: &ConnectionConfig,
         options: &Options,
-    ) -> Result<Regions, String> {
+    ) -> Result<ActivePassivePair, String> {
         let passive = Endpoint { addresses: vec![options.address.clone()], config: config.clone() };
-        let region = Region::survey(&passive)?;
+        let region = ActivePassiveRegion::survey(&passive)?;
         let state = region.primaries().first().map(|server| &server.report.state);
         let state = state.filter(|state| state.is_passive && !state.is_fenced());
         let state = state.ok_or_else(|| {
             format!("{} is not in a passive region, which --fault region requires", options.address)
         })?;
         let active = Endpoint { addresses: state.peers.clone(), config: config.clone() };
-        Ok(Regions { passive, active })
+        Ok(ActivePassivePair { passive, active })
     }
 
     /// Switches over while a writer uses the shard with the index `number`, modulo the number of shards.
     pub(super) fn round(&mut self, number: usize) -> Result<Round, String> {
-        let new = Region::survey(&self.passive)?;
-        let old = Region::survey(&self.active)?;
+        let new = ActivePassiveRegion::survey(&self.passive)?;
+        let old = ActivePassiveRegion::survey(&self.active)?;
         let mut sources = old.primaries();
         sources.retain(|server| server.report.shards.is_empty() || !server.report.slots.is_empty());
         let from = number.checked_rem(sources.len()).map(|index| sources[index]);

@@ -26,7 +26,7 @@ pub(crate) struct Server {
 }
 
 /// The servers of a region, starting with those that the user has given.
-pub(crate) struct Region {
+pub(crate) struct ActivePassiveRegion {
     pub(crate) name: HostPort,
     pub(crate) servers: Vec<Server>,
     /// The servers that have not replied, each with the cause.
@@ -65,12 +65,12 @@ fn call(client: &mut Client, arguments: &[&str]) -> Result<Report, String> {
     }
 }
 
-impl Region {
+impl ActivePassiveRegion {
     /// Connects to all servers of the region.
     ///
     /// # Errors
     /// Returns an error if none replies.
-    pub(crate) fn survey(endpoint: &Endpoint) -> Result<Region, String> {
+    pub(crate) fn survey(endpoint: &Endpoint) -> Result<ActivePassiveRegion, String> {
         let name = endpoint.addresses.first().ok_or("the region has no address")?.clone();
         let mut region = Region { name, servers: Vec::new(), unreachable: Vec::new() };
         discovery::search(&endpoint.addresses, |addresses, _| region.visit(endpoint, addresses));
@@ -178,7 +178,7 @@ impl Region {
         self.send(true, arguments).into_iter().collect()
     }
 
-    /// Like [`Region::send_to_primaries`], for the replicas. Prints failures, because primaries pass their state on.
+    /// Like [`ActivePassiveRegion::send_to_primaries`], for the replicas. Prints failures, because primaries pass their state on.
     pub(super) fn send_to_replicas(&mut self, arguments: &[&str], print: &mut dyn FnMut(String)) {
         let failures = self.send(false, arguments).into_iter().filter_map(Result::err);
         failures.for_each(|failure| print(format!("warning: {failure}")));

@@ -1,6 +1,6 @@
 //! REGION: the state of active-active replication, and the requests that regions and nodes send to each other.
 
-use super::region_definitions::{DEFINE, DEFINITIONS};
+use super::active_active_definitions::{DEFINE, DEFINITIONS};
 use crate::help;
 use base::{Millis, clock};
 use engine::services::{PeeringRequest, PeeringService};

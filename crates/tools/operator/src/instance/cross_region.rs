@@ -7,7 +7,7 @@
 use super::Agent;
 use super::connector::{Connector, refusal};
 use super::files::{self, MountedFiles};
-use crate::facts::RegionLink;
+use crate::facts::CrossRegionLink;
 use base::{Millis, clock};
 use client::Client;
 use standby::{LinkReport, Refusal, Report, parse_addresses};
@@ -70,7 +70,7 @@ pub(super) fn run(agent: &Agent) {
     }
 }
 
-fn set_password(agent: &Agent, link: &RegionLink, server: &mut Client) -> Result<(), String> {
+fn set_password(agent: &Agent, link: &CrossRegionLink, server: &mut Client) -> Result<(), String> {
     let password = match (&link.password, &agent.kubernetes) {
         (Some((secret, key)), Some(kubernetes)) => kubernetes.secret(secret, key)?,
         (Some(_), None) => return Err("no Kubernetes API server is configured".to_owned()),
@@ -81,7 +81,11 @@ fn set_password(agent: &Agent, link: &RegionLink, server: &mut Client) -> Result
     call(server, &["CONFIG", "SET", "region-auth", password]).map(drop)
 }
 
-fn reconcile(agent: &Agent, link: Option<&RegionLink>, server: &mut Client) -> Result<(), String> {
+fn reconcile(
+    agent: &Agent,
+    link: Option<&CrossRegionLink>,
+    server: &mut Client,
+) -> Result<(), String> {
     let marker = agent.paths.data().join(MARKER);
     let link = link.filter(|link| !link.standby_of.is_empty());
     if link.is_some() && !marker.exists() {
@@ -116,7 +120,7 @@ fn reconcile(agent: &Agent, link: Option<&RegionLink>, server: &mut Client) -> R
     }
 }
 
-fn next(link: Option<&RegionLink>, report: &Report) -> Step {
+fn next(link: Option<&CrossRegionLink>, report: &Report) -> Step {
     let state = &report.state;
     let LinkReport { is_drained, lag, error, .. } = &report.link;
     // A passive source is reachable, so this shard can still get what it is missing.
@@ -163,7 +167,7 @@ mod tests {
              link_up:1\ndrained:0\nlag_bytes:0"
         );
         let link =
-            |discards| Some(RegionLink { standby_of: "a:1".into(), discards, password: None });
+            |discards| Some(CrossRegionLink { standby_of: "a:1".into(), discards, password: None });
         let passive = format!("error:{}", Refusal::Passive).replace(' ', "~");
         for (link, fields, expected) in [
             (link(false), "", Step::Nothing),

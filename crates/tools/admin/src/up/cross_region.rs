@@ -8,7 +8,7 @@ use super::options::Options;
 use super::plan::{self, CLUSTER_PORT, PORT, SENTINEL_PORT, announced_address};
 use super::screen::Screen;
 use super::shared;
-use crate::region::{Endpoint, Region, replicate};
+use crate::active_passive::{ActivePassiveRegion, Endpoint, replicate};
 use base::HostPort;
 use base::thread::{OnPanic, require, spawn};
 use client::{ConnectionConfig, Login};
@@ -314,8 +314,11 @@ fn connect(
         let address = HostPort::new(node.host()?, node.port());
         let endpoint =
             Endpoint { addresses: vec![address], config: ConnectionConfig::new(&login)? };
-        let servers =
-            if is_active_active { Vec::new() } else { Region::survey(&endpoint)?.servers };
+        let servers = if is_active_active {
+            Vec::new()
+        } else {
+            ActivePassiveRegion::survey(&endpoint)?.servers
+        };
         let primary = servers.into_iter().find(|server| server.report.is_primary);
         endpoints.push((endpoint, primary.map(|server| server.report.state).unwrap_or_default()));
     }

@@ -5,10 +5,10 @@ macro_rules! regions_settings {
         /// Name of the region that this server belongs to. A name enables active-active replication. All servers of a
         /// region need the same one.
         region_name: Text =
-            Row::text("region-name", "").canon(crate::regions::name).immutable().hidden();
+            Row::text("region-name", "").canon(crate::active_active::name).immutable().hidden();
         /// The other regions, at most 4, each as `name=host:port[,host:port...]`. The addresses are the client ports of
         /// any servers of that region.
-        region_peers: List = Row::list("region-peers", &[], crate::regions::peers)
+        region_peers: List = Row::list("region-peers", &[], crate::active_active::peers)
             .hidden().acts(&[RegionPeers]);
         /// Seconds without progress after which a new primary stops waiting for the writes of the other regions, and
         /// serves data that may be stale. 0 serves clients at once, also during a full sync.

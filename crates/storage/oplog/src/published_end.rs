@@ -12,14 +12,14 @@ const AWAKE: u64 = u64::MAX;
 
 /// The end of the log, and the position of the reader that waits for it to advance.
 #[derive(Debug)]
-pub(crate) struct Watermark {
+pub(crate) struct PublishedEnd {
     end: AtomicU64,
     sleeping_at: AtomicU64,
 }
 
-impl Watermark {
-    pub(crate) fn new(end: u64) -> Watermark {
-        Watermark { end: AtomicU64::new(end), sleeping_at: AtomicU64::new(AWAKE) }
+impl PublishedEnd {
+    pub(crate) fn new(end: u64) -> PublishedEnd {
+        PublishedEnd { end: AtomicU64::new(end), sleeping_at: AtomicU64::new(AWAKE) }
     }
 
     /// Publishes an end. Called under the log's lock, after the bytes are in place.

@@ -10,7 +10,7 @@ mod switchover;
 
 pub(crate) use operations::replicate;
 pub use options::command;
-pub(crate) use survey::{Endpoint, Region};
+pub(crate) use survey::{ActivePassiveRegion, Endpoint};
 pub(crate) use switchover::switch_over;
 
 use base::output::{print_error, print_output};
