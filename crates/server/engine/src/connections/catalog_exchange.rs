@@ -10,6 +10,7 @@ use super::client::ClientInfo;
 use crate::error::CommandError;
 use crate::node::Node;
 use crate::pipeline::InternalClient;
+use crate::role::barrier::TenureId;
 use crate::services::OwnerError;
 use base::thread::{self, OnPanic};
 use keyspace::DbId;
@@ -95,7 +96,7 @@ pub struct Exchange<'a> {
     pub node: &'a Node,
     client: &'a InternalClient,
     /// The tenure of a lossless primary at the start of the task.
-    tenure: u64,
+    tenure: Option<TenureId>,
 }
 
 /// Starts the thread of a catalog, which calls `run` for each task, and returns its queue.
@@ -163,7 +164,7 @@ impl Exchange<'_> {
         }
         // A command changes the catalog before it is logged.
         drop(self.node.data().keyspace().global_lock.exclusive());
-        self.tenure != 0 && self.node.commits_replies() && self.node.await_commit(self.tenure)
+        self.tenure.is_some() && self.node.commits_replies() && self.node.await_commit(self.tenure)
     }
 
     /// Runs a command on a primary, and returns its reply, which may be an error reply.

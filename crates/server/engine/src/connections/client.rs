@@ -7,6 +7,7 @@ pub mod registry;
 pub mod totals;
 
 use crate::connections::write_marks::WriteMarks;
+use crate::role::barrier::TenureId;
 use crate::telemetry::counter::LocalCounter;
 use crate::users::login::Login;
 use base::Millis;
@@ -118,7 +119,7 @@ pub struct ClientInfo {
     ending: AtomicU8,
     /// The monotonic time at which [`LEAVING`] was set, or `u64::MAX`.
     leaving_since: AtomicU64,
-    /// The tenure in which the unsent replies must be committed, or 0 (`role::barrier`).
+    /// The tenure in which the unsent replies must be committed, encoded by [`TenureId::encode`].
     commit_tenure: AtomicU64,
     /// The number of those replies that wait for the end of the log. Only the event loop lowers it.
     wide_holds: AtomicU64,
@@ -203,10 +204,10 @@ impl ClientInfo {
         }
     }
 
-    /// Returns the tenure in which the unsent replies must be committed, or 0.
+    /// Returns the tenure in which the unsent replies must be committed, if any.
     #[inline]
-    pub fn held_tenure(&self) -> u64 {
-        self.commit_tenure.load(Ordering::Relaxed)
+    pub fn held_tenure(&self) -> Option<TenureId> {
+        TenureId::decode(self.commit_tenure.load(Ordering::Relaxed))
     }
 
     /// Records that the unsent replies have passed the barrier.
@@ -218,7 +219,8 @@ impl ClientInfo {
 
     /// Returns the offset that the unsent replies wait for, unless that is the end of the log.
     pub fn held_offset(&self) -> Option<base::Offset> {
-        let is_narrow = self.held_tenure() != 0 && self.wide_holds.load(Ordering::Relaxed) == 0;
+        let is_narrow =
+            self.held_tenure().is_some() && self.wide_holds.load(Ordering::Relaxed) == 0;
         is_narrow.then(|| base::Offset(self.narrow_hold.load(Ordering::Relaxed)))
     }
 
@@ -233,10 +235,10 @@ impl ClientInfo {
 
     /// Makes the connection's replies wait for a commit in `tenure`, unless they wait for an earlier tenure.
     #[inline]
-    pub(crate) fn hold_replies(&self, tenure: u64) {
+    pub(crate) fn hold_replies(&self, tenure: Option<TenureId>) {
         self.wide_holds.store(self.wide_holds.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-        if self.commit_tenure.load(Ordering::Relaxed) == 0 {
-            self.commit_tenure.store(tenure, Ordering::Relaxed);
+        if self.held_tenure().is_none() {
+            self.commit_tenure.store(TenureId::encode(tenure), Ordering::Relaxed);
         }
     }
 

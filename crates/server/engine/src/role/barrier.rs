@@ -24,6 +24,7 @@
 use super::atomic::{AtomicBool, AtomicU64};
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
+use std::num::NonZeroU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 /// The value of an inactive limit.
@@ -38,6 +39,24 @@ pub enum PropagationLimit {
     Appended,
 }
 
+/// The number of a tenure. A node counts its tenures from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TenureId(NonZeroU64);
+
+impl TenureId {
+    /// Decodes the value of an atomic, in which 0 represents `None`.
+    #[inline]
+    pub(crate) fn decode(bits: u64) -> Option<TenureId> {
+        NonZeroU64::new(bits).map(TenureId)
+    }
+
+    /// The inverse of [`TenureId::decode`].
+    #[inline]
+    pub(crate) fn encode(tenure: Option<TenureId>) -> u64 {
+        tenure.map_or(0, |tenure| tenure.0.get())
+    }
+}
+
 /// The conditions that a reply waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hold {
@@ -45,8 +64,8 @@ pub struct Hold {
     pub offset: Offset,
     /// The generation that the offset refers to.
     pub generation: u64,
-    /// The tenure in which the offset must be committed, or 0 if it need not be.
-    pub tenure: u64,
+    /// The tenure in which the offset must be committed, or `None` if it need not be.
+    pub tenure: Option<TenureId>,
     /// A monotonic time after the command ran, which the lease of that tenure must cover.
     pub at: Millis,
 }
@@ -104,7 +123,7 @@ pub struct Barrier {
     ceiling: AtomicU64,
     /// The number of times that the history was replaced.
     generation: AtomicU64,
-    /// The current or last tenure, or 0.
+    /// The current or last tenure, encoded by [`TenureId::encode`].
     tenure: AtomicU64,
     /// The commit offset, or 0 until the tenure has committed its first record.
     commit: Limit,
@@ -142,14 +161,14 @@ impl Default for Barrier {
 impl Barrier {
     /// Returns the hold of a reply that depends on `offset`, and needs no commit.
     pub fn hold(&self, offset: Offset) -> Hold {
-        Hold { offset, generation: self.generation.load(SeqCst), tenure: 0, at: Millis(0) }
+        Hold { offset, generation: self.generation.load(SeqCst), tenure: None, at: Millis(0) }
     }
 
     /// Decides about a reply at the monotonic time `now`. After [`Release::Wait`], the event loops are woken when that
     /// may have changed.
     pub(super) fn check(&self, hold: Hold, now: Millis) -> Release {
         let offset = hold.offset.0;
-        let needs_commit = hold.tenure != 0;
+        let needs_commit = hold.tenure.is_some();
         // The order of the loads ensures that the progress of a new tenure or generation never counts for this one.
         let is_beyond_commit = || self.committed().0 < offset.max(1);
         let is_abandoned =
@@ -259,10 +278,10 @@ impl Barrier {
         self.floor.releases_replies()
     }
 
-    /// Returns the current or last tenure, or 0 if there has been none. Costs one load.
+    /// Returns the current or last tenure, or `None` if there has been none. Costs one load.
     #[inline]
-    pub fn tenure(&self) -> u64 {
-        self.tenure.load(SeqCst)
+    pub fn tenure(&self) -> Option<TenureId> {
+        TenureId::decode(self.tenure.load(SeqCst))
     }
 
     /// Returns the monotonic time before which no other elected primary can exist.

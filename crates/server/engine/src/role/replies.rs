@@ -1,6 +1,6 @@
 //! The node's interface to the reply barrier, for event loops and for threads that reply themselves.
 
-use super::barrier::{Hold, Release};
+use super::barrier::{Hold, Release, TenureId};
 use super::last_writes::Written;
 use crate::connections::client::ClientInfo;
 use crate::gates;
@@ -59,17 +59,17 @@ impl Node {
     pub fn hold_for_reads(&self) -> Option<Hold> {
         let barrier = &self.role().barrier;
         let tenure = self.role().barrier.tenure();
-        (tenure != 0 || barrier.orders_reads()).then(|| self.hold_at_end(tenure))
+        (tenure.is_some() || barrier.orders_reads()).then(|| self.hold_at_end(tenure))
     }
 
-    fn hold_at_end(&self, tenure: u64) -> Hold {
+    fn hold_at_end(&self, tenure: Option<TenureId>) -> Hold {
         Hold { tenure, at: clock::monotonic(), ..self.role().barrier.hold(self.role().log.end()) }
     }
 
     /// Decides about a reply. After [`Release::Wait`], the event loops are woken when that may have changed.
     pub fn check_hold(&self, hold: Hold, now: Millis) -> Release {
         let release = self.role().barrier.check(hold, now);
-        if release == Release::Wait && hold.tenure != 0 {
+        if release == Release::Wait && hold.tenure.is_some() {
             self.request_confirmation(hold.at);
         }
         if release == Release::Wait
@@ -134,9 +134,9 @@ impl Node {
         }
     }
 
-    /// Blocks until the current end of the log is committed in `tenure`, unless that is 0. Returns false if that will not
+    /// Blocks until the current end of the log is committed in `tenure`, if there is one. Returns false if that will not
     /// happen. Not for event loops.
-    pub fn await_commit(&self, tenure: u64) -> bool {
-        tenure == 0 || self.await_release(self.hold_at_end(tenure))
+    pub fn await_commit(&self, tenure: Option<TenureId>) -> bool {
+        tenure.is_none() || self.await_release(self.hold_at_end(tenure))
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn release_now(connection: &mut Connection, node: &Node) -> Release {
 #[inline(never)]
 fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Millis) -> Release {
     let hold = hold_of(connection, node, end);
-    let has_passed = hold.tenure == 0 && hold.offset == connection.passed;
+    let has_passed = hold.tenure.is_none() && hold.offset == connection.passed;
     match if has_passed { Release::Send } else { node.check_hold(hold, now) } {
         Release::Send => connection.passed = connection.session.last_write,
         _ if connection.dead => return Release::Drop,
@@ -48,17 +48,17 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
         }
         // A full sync has coincided with replies that were never held, and acknowledge no write.
         Release::Drop
-            if hold.tenure == 0
+            if hold.tenure.is_none()
                 && connection.held.is_none()
                 && connection.passed == connection.session.last_write => {}
         // A blocked client has nothing to lose yet, and the end of its wait decides.
         Release::Drop
-            if hold.tenure != 0
+            if hold.tenure.is_some()
                 && connection.unsent() == 0
                 && !connection.closing
                 && !connection.is_pipelining() => {}
         Release::Drop => {
-            if hold.tenure != 0 {
+            if hold.tenure.is_some() {
                 node.role().barrier().count_dropped();
             }
             connection.drop_output();
@@ -67,7 +67,7 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
     }
     connection.held = None;
     // The reply of a blocked command is still to come.
-    if hold.tenure != 0 && connection.session.blocked.is_none() {
+    if hold.tenure.is_some() && connection.session.blocked.is_none() {
         connection.session.info.release_replies();
     }
     Release::Send
@@ -77,7 +77,7 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
 fn hold_of(connection: &mut Connection, node: &Node, end: Option<&Hold>) -> Hold {
     let barrier = node.role().barrier();
     let tenure = connection.session.info.held_tenure();
-    let current = match end.filter(|_| tenure != 0 || barrier.orders_reads()) {
+    let current = match end.filter(|_| tenure.is_some() || barrier.orders_reads()) {
         Some(end) => {
             let was_stalled = std::mem::replace(&mut connection.is_stalled, true);
             let held = connection.held.filter(|held| was_stalled && held.tenure == tenure);
@@ -161,7 +161,7 @@ impl LoopState<'_> {
             return false;
         }
         self.node.hold_replies(&connection.session.info);
-        connection.session.info.held_tenure() != 0
+        connection.session.info.held_tenure().is_some()
     }
 
     /// Delivers the messages that pass the barrier, and discards those that never will.

@@ -268,7 +268,7 @@ impl LoopState<'_> {
             connection.limit_socket(None);
             // A handshake does not wait for the propagation limits, but must not reveal uncommitted data.
             if connection.stalled_send.is_some()
-                || connection.session.info.held_tenure() != 0
+                || connection.session.info.held_tenure().is_some()
                     && barrier::release_now(&mut connection, self.node) != Release::Send
             {
                 self.end_session(connection);

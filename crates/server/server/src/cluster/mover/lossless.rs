@@ -7,6 +7,7 @@ use crate::cluster::error::MigrationError;
 use crate::cluster::shared::Shared;
 use ::cluster::{Export, Ledger, MigrationTask, Phase};
 use base::RunId;
+use engine::role::barrier::TenureId;
 use rdb::Dialect;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ pub(super) fn migrate(shared: &Shared, task: MigrationTask) -> Result<(), Migrat
 }
 
 /// Returns the ledger, if this node is still the primary that it was in `tenure`.
-fn ledger(shared: &Shared, tenure: u64) -> Result<Arc<Ledger>, MigrationError> {
+fn ledger(shared: &Shared, tenure: Option<TenureId>) -> Result<Arc<Ledger>, MigrationError> {
     let is_current =
         shared.node.role().barrier().tenure() == tenure && !shared.stopping.load(Ordering::Acquire);
     shared.node.own_ledger().filter(|_| is_current).ok_or(MigrationError::Deposed)
@@ -52,7 +53,7 @@ fn ledger(shared: &Shared, tenure: u64) -> Result<Arc<Ledger>, MigrationError> {
 /// has carried the keys, can make it acquire them.
 fn conclude(
     shared: &Shared,
-    tenure: u64,
+    tenure: Option<TenureId>,
     name: RunId,
     mut first: Option<Pipeline>,
 ) -> Result<(), MigrationError> {
@@ -103,7 +104,7 @@ fn conclude(
 }
 
 /// Takes back the slots of an export whose target was forgotten, and has no successor among the primaries.
-fn seize(shared: &Shared, tenure: u64, export: &Export) -> Result<(), MigrationError> {
+fn seize(shared: &Shared, tenure: Option<TenureId>, export: &Export) -> Result<(), MigrationError> {
     let exclusive = shared.node.data().keyspace().global_lock.exclusive();
     let concluded = ledger(shared, tenure)?.concluded(export.name, false);
     shared
