@@ -1,8 +1,8 @@
 //! `cargo xtask tidy`: checks the repository rules that the compiler does not.
 //!
 //! It checks dependencies between crates (`layers.toml`), dependency cycles within crates, file and function lengths,
-//! file headers, banned words, unused settings, Markdown links and formatting. Each check reports all its findings, so
-//! one run shows everything that needs fixing.
+//! module style, packed tuples, file headers, banned words, unused settings, Markdown links and formatting. Each check
+//! reports all its findings, so one run shows everything that needs fixing.
 
 mod cycles;
 mod dependencies;
@@ -10,7 +10,9 @@ mod layers;
 mod length;
 mod links;
 mod modes;
+mod modules;
 mod settings;
+mod tuples;
 mod words;
 
 use crate::source;
@@ -40,8 +42,10 @@ pub fn check(verdicts: &mut Verdicts) -> Outcome {
     verdicts.findings("tidy: layers", &layers::check()?);
     verdicts.findings("tidy: dependency cycles", &cycles::check(&files));
     verdicts.findings("tidy: modes", &modes::check(&files));
+    verdicts.findings("tidy: module style", &modules::check(&files));
     verdicts.findings("tidy: file length", &length::files(&files));
     verdicts.findings("tidy: function length", &length::functions(&files));
+    verdicts.findings("tidy: tuples", &tuples::check(&files));
     verdicts.findings("tidy: file headers", &words::heads(&files));
     verdicts.findings("tidy: words", &words::check(&files));
     verdicts.findings("tidy: doctests", &words::doctests(&files));

@@ -4,7 +4,7 @@ use crate::settings;
 use base::{HostPort, Millis, Offset, RunId};
 use engine::Node;
 use engine::connections::mailbox::Urgency;
-use engine::connections::user_readiness::Stage;
+use engine::users::readiness::Stage;
 use keyspace::{Exclusive, Shard};
 use persist::snapshot::Dataset;
 use psync::replica::Resume;
@@ -67,7 +67,8 @@ pub fn replace(
     exclusive: &Exclusive<'_>,
     primary: Option<PeerIdentity>,
     mut dataset: Dataset,
-    (replid, offset): (RunId, Offset),
+    replid: RunId,
+    offset: Offset,
 ) -> Vec<Shard> {
     let role = node.role();
     let keys = dataset.keys;

@@ -383,7 +383,7 @@ impl Site {
         } else {
             let written = self.journal.written();
             if outbound.round.is_none() {
-                let (end, sent) = self.journal.watermark(now.wall_us);
+                let (end, sent) = self.journal.report_progress(now.wall_us);
                 let confirmable = self.confirmable(now);
                 // Other regions delete records up to the reported `complete`, so it is capped at what may be confirmed.
                 // Records up to `stable` are deleted in any case.

@@ -2,8 +2,8 @@
 
 use cluster::InternalSecret;
 use engine::connections::session::MigrationLink;
-use engine::connections::user_readiness::Stage;
 use engine::context::Outcome;
+use engine::users::readiness::Stage;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use spec::{Arg, CommandSpec, Flag, Group, ReplyShape, Secrets};
 
@@ -93,9 +93,9 @@ pub(super) fn log_in(
     user: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    let attempt = (args.request().argument(0), cx.session.executing);
+    let command = args.request().argument(0);
     let accounts = cx.node.connections().accounts();
-    if accounts.log_in(&cx.session.info, (user, password), attempt) {
+    if accounts.log_in(&cx.session.info, user, password, command, cx.session.executing) {
         Ok(())
     } else if accounts.readiness.stage() == Stage::Loading {
         // The data may define the user, and clients do not retry after WRONGPASS.

@@ -16,7 +16,7 @@
 //! releases it once its offset is known to be committed, by whichever primary.
 //!
 //! A replica guarantees nothing about the writes that it applies, but a demoted primary must still honor its earlier
-//! guarantees. The watermarks therefore apply only up to the *ceiling*, the end of the log at the demotion. A full sync
+//! guarantees. The propagation limits therefore apply only up to the *ceiling*, the end of the log at the demotion. A full sync
 //! reuses offsets, and starts a new *generation*. A hold is never released in another generation or tenure than its own.
 //!
 //! The atomics that decide a release use `SeqCst`. An event loop stores the offset that it waits for and then loads the
@@ -28,6 +28,7 @@
 use super::atomic::{AtomicBool, AtomicU64};
 use base::lock::{Mutex, Rank};
 use base::{Millis, Offset};
+use std::num::NonZeroU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 /// The value of an inactive limit.
@@ -35,11 +36,29 @@ const LIFTED: u64 = u64::MAX;
 
 /// A log position that every reply may have to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Watermark {
+pub enum PropagationLimit {
     /// The offset sent to a replica that is keeping up.
     Handed,
     /// The offset stored in the append-only file. It is reset to 0 when the history is replaced.
     Appended,
+}
+
+/// The number of a tenure. A node counts its tenures from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TenureId(NonZeroU64);
+
+impl TenureId {
+    /// Decodes the value of an atomic, in which 0 represents `None`.
+    #[inline]
+    pub(crate) fn decode(bits: u64) -> Option<TenureId> {
+        NonZeroU64::new(bits).map(TenureId)
+    }
+
+    /// The inverse of [`TenureId::decode`].
+    #[inline]
+    pub(crate) fn encode(tenure: Option<TenureId>) -> u64 {
+        tenure.map_or(0, |tenure| tenure.0.get())
+    }
 }
 
 /// The conditions that a reply waits for.
@@ -49,8 +68,8 @@ pub struct Hold {
     pub offset: Offset,
     /// The generation that the offset refers to.
     pub generation: u64,
-    /// The tenure in which the offset must be committed, or 0 if it need not be.
-    pub tenure: u64,
+    /// The tenure in which the offset must be committed, or `None` if it need not be.
+    pub tenure: Option<TenureId>,
     /// A monotonic time after the command ran, which the lease of that tenure must cover.
     pub at: Millis,
 }
@@ -100,7 +119,7 @@ impl Limit {
 #[derive(Debug)]
 pub struct Barrier {
     marks: Mutex<[u64; 2]>,
-    /// The lowest watermark.
+    /// The lowest propagation limit.
     floor: Limit,
     /// The monotonic time, in milliseconds, from which all replies to writes are held.
     overdue_ms: AtomicU64,
@@ -110,7 +129,7 @@ pub struct Barrier {
     ceiling: AtomicU64,
     /// The number of times that the history was replaced.
     generation: AtomicU64,
-    /// The current or last tenure, or 0.
+    /// The current or last tenure, encoded by [`TenureId::encode`].
     tenure: AtomicU64,
     /// The commit offset, or 0 until the tenure has committed its first record.
     commit: Limit,
@@ -148,14 +167,14 @@ impl Default for Barrier {
 impl Barrier {
     /// Returns the hold of a reply that depends on `offset`, and needs no commit.
     pub fn hold(&self, offset: Offset) -> Hold {
-        Hold { offset, generation: self.generation.load(SeqCst), tenure: 0, at: Millis(0) }
+        Hold { offset, generation: self.generation.load(SeqCst), tenure: None, at: Millis(0) }
     }
 
     /// Decides about a reply at the monotonic time `now`. After [`Release::Wait`], the event loops are woken when that
     /// may have changed.
     pub(super) fn check(&self, hold: Hold, now: Millis) -> Release {
         let offset = hold.offset.0;
-        let needs_commit = hold.tenure != 0;
+        let needs_commit = hold.tenure.is_some();
         // The commit offset is 0 until the tenure has committed its first record, and even a reply for offset 0 must
         // wait for that record.
         let is_beyond_commit = || self.committed().0 < offset.max(1);
@@ -211,7 +230,7 @@ impl Barrier {
         self.stable.offset.store(0, SeqCst);
     }
 
-    /// Returns whether the watermarks hold a reply for `offset` at the monotonic time `now`. Costs two loads.
+    /// Returns whether the propagation limits hold a reply for `offset` at the monotonic time `now`. Costs two loads.
     #[inline]
     pub fn must_hold(&self, offset: Offset, now: Millis) -> bool {
         // The first test is implied by the second, and only saves loading the ceiling when nothing is held.
@@ -271,8 +290,8 @@ impl Barrier {
         self.overdue_ms.swap(at, SeqCst) < at && self.floor.releases_replies()
     }
 
-    /// Moves a watermark to `at`, or deactivates it with `None`.
-    pub fn publish(&self, which: Watermark, at: Option<Offset>) -> bool {
+    /// Moves a propagation limit to `at`, or deactivates it with `None`.
+    pub fn publish(&self, which: PropagationLimit, at: Option<Offset>) -> bool {
         let mut marks = self.marks.lock();
         marks[which as usize] = at.map_or(LIFTED, |at| at.0);
         // Under the lock, so that the publisher of the other mark cannot overwrite this minimum with an older one.
@@ -281,10 +300,10 @@ impl Barrier {
         self.floor.releases_replies()
     }
 
-    /// Returns the current or last tenure, or 0 if there has been none. Costs one load.
+    /// Returns the current or last tenure, or `None` if there has been none. Costs one load.
     #[inline]
-    pub fn tenure(&self) -> u64 {
-        self.tenure.load(SeqCst)
+    pub fn tenure(&self) -> Option<TenureId> {
+        TenureId::decode(self.tenure.load(SeqCst))
     }
 
     /// Returns the monotonic time before which no other elected primary can exist.

@@ -43,7 +43,7 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
     let hold = hold_of(connection, node, end);
     // Without a new write or a commit to wait for, the barrier is skipped. While the fsync is overdue it holds every
     // offset, and would stop the replies to reads too.
-    let has_passed = hold.tenure == 0 && hold.offset == connection.passed;
+    let has_passed = hold.tenure.is_none() && hold.offset == connection.passed;
     match if has_passed { Release::Send } else { node.check_hold(hold, now) } {
         Release::Send => connection.passed = connection.session.last_write,
         // A killed connection is freed at the end of this iteration, so it cannot wait.
@@ -55,21 +55,21 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
         // A full sync has started a new generation during this write phase. These replies were never held and
         // acknowledge no write, so nothing in them depends on the discarded history, and they are sent.
         Release::Drop
-            if hold.tenure == 0
+            if hold.tenure.is_none()
                 && connection.held.is_none()
                 && connection.passed == connection.session.last_write => {}
         // The commit will never come, but no reply is at stake: none is buffered or due from another node, as for a
         // client that is still blocked. Unless the connection is closing anyway, it stays open, and the late reply is
         // checked when the wait ends.
         Release::Drop
-            if hold.tenure != 0
+            if hold.tenure.is_some()
                 && connection.unsent() == 0
                 && !connection.closing
                 && !connection.is_pipelining() => {}
         // The outcome of the commands is unknown. Any reply could be wrong, so the client gets a disconnect, as after a
         // crash.
         Release::Drop => {
-            if hold.tenure != 0 {
+            if hold.tenure.is_some() {
                 node.role().barrier().count_dropped();
             }
             connection.drop_output();
@@ -78,7 +78,7 @@ fn check(connection: &mut Connection, node: &Node, end: Option<&Hold>, now: Mill
     }
     connection.held = None;
     // The tenure stays recorded while the client is blocked, because the reply of that command is still to come.
-    if hold.tenure != 0 && connection.session.blocked.is_none() {
+    if hold.tenure.is_some() && connection.session.blocked.is_none() {
         connection.session.info.release_replies();
     }
     Release::Send
@@ -90,7 +90,7 @@ fn hold_of(connection: &mut Connection, node: &Node, end: Option<&Hold>) -> Hold
     let tenure = connection.session.info.held_tenure();
     // The output depends on the writes of other clients too if a command has accessed data on an elected primary, or if
     // reads wait for the fsync. Otherwise it depends only on the client's own last write.
-    let current = match end.filter(|_| tenure != 0 || barrier.orders_reads()) {
+    let current = match end.filter(|_| tenure.is_some() || barrier.orders_reads()) {
         Some(end) => {
             let was_stalled = std::mem::replace(&mut connection.is_stalled, true);
             // A stalled connection has run nothing since its hold was taken, so that hold still covers its output.
@@ -186,7 +186,7 @@ impl LoopState<'_> {
             return false;
         }
         self.node.hold_replies(&connection.session.info);
-        connection.session.info.held_tenure() != 0
+        connection.session.info.held_tenure().is_some()
     }
 
     /// Delivers the messages that pass the barrier, and discards those that never will.

@@ -15,7 +15,7 @@ use base::lock::{Mutex, MutexGuard, Rank};
 use base::{Millis, Offset};
 use conf::ClassLimit;
 use engine::Node;
-use engine::role::barrier::Watermark;
+use engine::role::barrier::PropagationLimit;
 use oplog::ReadError;
 use psync::history::History;
 use std::collections::BTreeMap;
@@ -112,9 +112,9 @@ impl Replicas {
         if node.role().replication().state().history() != links.announced {
             return SendResult::HistoryChanged;
         }
-        let limits = limits(node);
-        links.spill(node, now, limits);
-        links.send(node, now, limits, &mut ended);
+        let (hard, limits) = limits(node);
+        links.spill(node, now, hard, limits);
+        links.send(node, now, hard, limits, &mut ended);
         links.publish(node, &ended);
         SendResult::Sent(ended)
     }
@@ -175,7 +175,7 @@ impl Links {
     }
 
     /// Spills the stream of lagging replicas to disk, unless writes are throttled for them.
-    fn spill(&mut self, node: &Node, now: Millis, (hard, limits): (u64, ClassLimit)) {
+    fn spill(&mut self, node: &Node, now: Millis, hard: u64, limits: ClassLimit) {
         let begins_at = spill::begins_at(spill_bytes(node), hard, &limits, node.buffer_bytes_max())
             .unwrap_or(u64::MAX);
         let throttles = node.settings().repl_throttle_writes.get();
@@ -201,7 +201,8 @@ impl Links {
         &mut self,
         node: &Node,
         now: Millis,
-        (hard, limits): (u64, ClassLimit),
+        hard: u64,
+        limits: ClassLimit,
         ended: &mut Vec<(u64, bool)>,
     ) {
         let throttles = node.settings().repl_throttle_writes.get();
@@ -233,7 +234,7 @@ impl Links {
         let lives = |client: &u64| !ended.iter().any(|(ended, _)| ended == client);
         let living = self.by_client.iter().filter(|(client, _)| lives(client));
         let handed = living.filter_map(|(_, link)| link.handed()).max();
-        if node.role().barrier().publish(Watermark::Handed, handed) {
+        if node.role().barrier().publish(PropagationLimit::Handed, handed) {
             node.connections().loops().wake();
         }
     }

@@ -6,8 +6,8 @@ use super::{PreparedConfig, at_rest, sentinel_mode, tier, users};
 use crate::tls::Tls;
 use crate::{cluster, sentinel};
 use encryption::EncryptedDisk;
-use engine::connections::accounts::Accounts;
 use engine::role::fence::Fence;
+use engine::users::accounts::Accounts;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ fn configure_regions(ready: &PreparedConfig) -> Result<(), StartError> {
         settings.replicaof.set(None);
     }
     conf::Mode::check(|mode| settings.enables(mode))?;
-    settings.check_regions().map_err(StartError::RegionSettings)
+    settings.check_regions().map_err(StartError::ActiveActiveSettings)
 }
 
 fn require_listener(settings: &conf::Settings) -> Result<(), StartError> {

@@ -25,11 +25,11 @@ use base::HostPort;
 use base::disk::Disk;
 use base::thread::{self, OnPanic};
 use conf::Settings;
-use engine::connections::accounts::Accounts;
 use engine::process::placement::{Slices, place};
 use engine::role::fence::Fence;
 use engine::role::lossless::Records;
 use engine::role::{Actor, LocalRole};
+use engine::users::accounts::Accounts;
 use engine::{CommandTable, Node, NodeConfig};
 use net::{LoopHandle, Loops};
 use persist::append_only;
@@ -130,7 +130,7 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
         replica_role(&node, verdict, cluster.as_ref())
             .map_or(Ok(()), |role| last_primary::check_restore(settings, &role))?;
     }
-    load_and_activate(&mut running, ready, found, identity, primary, (cluster, vote))?;
+    load_and_activate(&mut running, ready, found, identity, primary, cluster, vote)?;
     last_primary::clear(settings);
     at_rest::convert_files(&node, &encrypted);
     running.key_monitor = KeyMonitor::start(&node, encrypted)?;
@@ -237,7 +237,7 @@ fn ask_sentinels(
     let embedded = sentinel_mode::embedded(&ready.settings, sentinel, tls);
     let found = StartupData::inspect(&ready.settings, disk, &ready.start)?;
     let verdict =
-        guard::ask(&ready.settings, &embedded, found.head(), (identity.group, identity.epoch));
+        guard::ask(&ready.settings, &embedded, found.head(), identity.group, identity.epoch);
     Ok((Some(found), verdict))
 }
 
@@ -298,7 +298,8 @@ fn load_and_activate(
     found: StartupData,
     mut identity: Identity,
     primary: Option<HostPort>,
-    (cluster, vote): (Option<cluster::StartupResources>, lossless::StartupState),
+    cluster: Option<cluster::StartupResources>,
+    vote: lossless::StartupState,
 ) -> Result<(), StartError> {
     let node = &running.node;
     let region_file = identity.path().unwrap_or("./redoubt.id".as_ref()).with_extension("region");
@@ -333,7 +334,7 @@ fn load_and_activate(
         let handle = cluster::start(Arc::clone(node), cluster);
         let handle = handle.map_err(StartError::cannot("join the cluster"))?;
         let _only_here = running.cluster.set(handle);
-        engine::connections::user_exchange::start(node)
+        engine::users::exchange::start(node)
             .map_err(StartError::cannot("start the thread that distributes users"))?;
     }
     let has_own_lease = node.settings().cluster_enabled.get() || node.settings().lossless.get();

@@ -132,12 +132,12 @@ fn apply(cx: &Context<'_>, action: Action) -> Result<(), SettingRefused> {
             if let Some(exclusive) = cx.exclusive {
                 let rule_context = node.connections().accounts().rule_context();
                 // No user loses a permission, so no connection needs to be closed.
-                engine::connections::users::change(node, &[acl::DEFAULT], exclusive, |users| {
+                engine::users::changes::change(node, &[acl::DEFAULT], exclusive, |users| {
                     users.set_default_password(&settings.requirepass.get(), &rule_context);
                 });
             }
         }
-        Action::RegionPeers => settings.check_regions().map_err(SettingRefused::Regions)?,
+        Action::RegionPeers => settings.check_regions().map_err(SettingRefused::ActiveActive)?,
         Action::Gates => {
             node.apply_settings();
             node.connections().loops().wake();
