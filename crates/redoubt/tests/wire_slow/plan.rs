@@ -31,8 +31,9 @@ fn await_close(planned: u64, used: impl Fn() -> u64, what: &str) {
 #[test]
 fn the_memory_estimate_matches_a_filled_server() {
     const ELEMENTS: usize = 200_000;
-    /// The number of requests that are sent before their replies are read.
-    const AHEAD: usize = 100;
+    /// The number of elements that are sent before their replies are read. An event loop retains the buffers of its largest
+    /// request batch, which would count as data.
+    const ELEMENTS_AHEAD: usize = 600;
     // Generates a unique string for each number.
     let word = |number: usize, bytes: usize| format!("{number:x>bytes$}");
     for (kind, command, elements, bytes) in [
@@ -47,6 +48,7 @@ fn the_memory_estimate_matches_a_filled_server() {
         let mut client = server.connect();
         let empty = server.info("used_memory");
         let keys = ELEMENTS / elements;
+        let ahead = (ELEMENTS_AHEAD / elements).min(100);
         for number in 0..keys {
             let mut args = vec![command.to_owned(), word(number, 20)];
             for element in 0..elements {
@@ -58,11 +60,11 @@ fn the_memory_estimate_matches_a_filled_server() {
                 args.push(word(element, bytes));
             }
             client.send(&request(&args.iter().map(String::as_str).collect::<Vec<_>>()));
-            if number >= AHEAD {
+            if number >= ahead {
                 client.reply();
             }
         }
-        (0..AHEAD).for_each(|_| drop(client.reply()));
+        (0..ahead).for_each(|_| drop(client.reply()));
         server.connect().call(&["save"]);
         let used = || server.info("used_memory") - empty;
         let keys = keys.to_string();
