@@ -24,7 +24,7 @@ IGNORED = [
 ]  # fmt: skip
 # A run with fewer passed tests has skipped too many, for example because it took the endpoint for a cluster.
 PASSED_MIN = 5000
-# The kinds in docs/deploy/endpoint.md, each with a pattern for "TEST: EXCEPTION".
+# The kinds in docs/reference/endpoint.md, each with a pattern for "TEST: EXCEPTION".
 KINDS = {
     # redis-py raises a TypeError when a transaction with an empty MGET is discarded.
     "keys in several slots": r"must hash to the same slot|test_transaction_with_empty_error_command\S* TypeError",

@@ -26,10 +26,11 @@ const INIT: &str = r#"ip link set lo up && "$@"; exit $?"#;
 /// The number of pages that run concurrently.
 const CONCURRENCY: usize = 2;
 /// The pages whose examples run a second time, with a password and TLS.
-const SECURED_PAGES: [&str; 6] = [
+const SECURED_PAGES: [&str; 7] = [
     "docs/operate/backup.md",
     "docs/operate/disaster-recovery.md",
     "docs/operate/recovery.md",
+    "docs/reference/backup.md",
     "docs/reference/migration.md",
     "docs/start/migrate-in-place.md",
     "docs/start/migrate.md",
