@@ -170,7 +170,7 @@ fn derived_files(root: &Path) -> Outcome<[(&'static str, String); 3]> {
 /// Copies the pages to a scratch directory, and returns it.
 fn copy_pages() -> Outcome<PathBuf> {
     let root = workspace::scratch("bench-manual")?;
-    fs::create_dir_all(root.join("docs/benchmarks"))?;
+    fs::create_dir_all(root.join("docs/reference/benchmarks"))?;
     for path in PAGES.into_iter().chain([README, CHART]) {
         pages::write(&root, path, &pages::read(&workspace::root(), path)?)?;
     }

@@ -24,16 +24,16 @@ use std::path::Path;
 pub const MAIN_PAGE: &str = "docs/benchmarks.md";
 /// All pages with results, in the order of the list of losses.
 pub const PAGES: [&str; 5] = [
-    "docs/benchmarks/production.md",
+    "docs/reference/benchmarks/production.md",
     MAIN_PAGE,
-    "docs/benchmarks/commands.md",
-    "docs/benchmarks/storage.md",
-    "docs/benchmarks/topologies.md",
+    "docs/reference/benchmarks/commands.md",
+    "docs/reference/benchmarks/storage.md",
+    "docs/reference/benchmarks/topologies.md",
 ];
 /// The README, which has a shorter summary.
 pub const README: &str = "README.md";
 /// The chart of the summary.
-pub const CHART: &str = "docs/benchmarks/summary.svg";
+pub const CHART: &str = "docs/reference/benchmarks/summary.svg";
 /// The blocks that are derived from the others.
 const DERIVED: [&str; 3] = ["summary", "losses", "environment"];
 
