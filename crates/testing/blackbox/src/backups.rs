@@ -9,21 +9,19 @@ mod memory;
 mod mocks;
 pub mod store;
 
+use crate::counters;
 use base::random::Random;
 use base::{Millis, clock};
-use harness::failure::{During, Failure, Outcome, ensure};
+use harness::failure::{During, Outcome, ensure};
 use harness::node::Node;
 use harness::process::Process;
 use harness::program::Program;
 use harness::subject::Binary;
 use harness::verdicts::Verdicts;
-use harness::wire::{ValueExt, Wire};
-use harness::{run, wait, workspace};
+use harness::{run, wait, workspace, writer};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use std::{fs, sync::Arc};
 use store::{Kind, Store};
 
 /// The number of writing connections.
@@ -136,9 +134,6 @@ struct Drill {
     totals: Totals,
 }
 
-/// A client thread. It returns the time at which each of its writes was acknowledged.
-type Client = JoinHandle<Vec<Millis>>;
-
 impl Drill {
     fn start(program: &Program, kind: Kind, directory: &Path, seed: u64) -> Outcome<Drill> {
         let store = Store::start(kind, &directory.join("store"))?;
@@ -201,15 +196,7 @@ impl Drill {
 
     /// Runs one cycle: writes, injects faults, and restores the backup into a new server.
     fn cycle(&mut self, cycle: u32) -> Outcome {
-        let ends = Arc::new(AtomicBool::new(false));
-        let clients: Vec<Client> = (0..CLIENTS)
-            .map(|client| {
-                let wire = self.server.wire()?;
-                let ends = Arc::clone(&ends);
-                let count = self.counts[client];
-                Ok(thread::spawn(move || count_up(wire, client, count, &ends)))
-            })
-            .collect::<Outcome<_>>()?;
+        let clients = counters::start(&self.server, &self.counts, 1)?;
         self.start_backup()?;
         let is_early = self.random.one_in(4);
         if !is_early {
@@ -218,19 +205,16 @@ impl Drill {
         self.pause();
         let wrong_since = self.inject_fault(is_early)?;
         self.server.kill();
-        ends.store(true, Ordering::SeqCst);
         // Otherwise the backup process has to reconnect to the next server by itself.
         if self.random.one_in(2) {
             self.backup_process = None;
         }
-        let acknowledged = clients
-            .into_iter()
-            .map(|client| client.join().map_err(|_| Failure::new("a client's thread panicked")))
-            .collect::<Outcome<Vec<_>>>()?;
+        let acknowledged = writer::stop_all(clients)?;
         self.store.ensure_running()?;
         self.restore(cycle)?;
-        let found = read_counters(&self.server)?;
-        for (client, (found, times)) in found.iter().zip(&acknowledged).enumerate() {
+        let found = counters::read(&self.server, CLIENTS)?;
+        for (client, (found, writes)) in found.iter().zip(&acknowledged).enumerate() {
+            let times = &writes.times;
             let begin = self.counts[client];
             ensure(*found >= begin, || {
                 format!("client {client} started at {begin}, but {found} was restored")
@@ -282,26 +266,4 @@ impl Drill {
         self.server = Node::server(&self.program, &directory, self.server.port, &settings)?;
         Ok(fs::remove_dir_all(old)?)
     }
-}
-
-/// Increments a key until the server is killed. Returns the time at which each write was acknowledged.
-fn count_up(mut wire: Wire, client: usize, mut count: u64, ends: &AtomicBool) -> Vec<Millis> {
-    let key = format!("client:{client}");
-    let mut times = Vec::new();
-    while !ends.load(Ordering::SeqCst) {
-        count += 1;
-        if wire.ok(&["SET", &key, &count.to_string()]).is_err() {
-            break;
-        }
-        times.push(clock::monotonic());
-    }
-    times
-}
-
-/// Returns the value of each client's key.
-fn read_counters(server: &Node) -> Outcome<Vec<u64>> {
-    let mut wire = server.wire()?;
-    let get = |client: usize| Ok(wire.ok(&["GET", &format!("client:{client}")])?.text());
-    let texts: Vec<String> = (0..CLIENTS).map(get).collect::<Outcome<_>>()?;
-    Ok(texts.iter().map(|text| text.parse().unwrap_or(0)).collect())
 }

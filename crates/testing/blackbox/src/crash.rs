@@ -7,16 +7,14 @@
 //! Killing a process preserves the page cache. Power loss is simulated with an in-memory disk in
 //! `crates/server/commands/tests/durability.rs`.
 
+use crate::counters;
 use crate::interop::CaseContext;
 use base::random::Random;
-use harness::failure::{During, Failure, Outcome, ensure};
+use harness::failure::{During, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
 use harness::subject::Subject;
-use harness::wire::{ValueExt, Wire};
-use harness::{wait, workspace};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use harness::{wait, workspace, writer};
 use std::time::Duration;
 
 /// The number of writing connections.
@@ -100,7 +98,7 @@ fn cycles_of(program: &Program, cycles: u32, seed: u64, is_encrypted: bool) -> O
         replica.kill();
         primary.start().during(context)?;
         replica.start().during(context)?;
-        counts = held(&primary).during(context)?;
+        counts = counters::read(&primary, CLIENTS).during(context)?;
         for (client, (held, acknowledged)) in counts.iter().zip(&acknowledged).enumerate() {
             ensure(held >= acknowledged, || {
                 format!("{}: client {client} wrote {acknowledged}, found {held}", context())
@@ -143,71 +141,32 @@ fn one(
     let span = Duration::from_millis(random.below(WRITE_MS_MAX));
     let rewrites = random.one_in(2);
     let syncs = random.one_in(3);
-    let ends = AtomicBool::new(false);
     let process_id =
         primary.info("server", "process_id").parse().during(|| "a process id".to_owned())?;
-    thread::scope(|scope| {
-        let clients: Vec<_> = counts
-            .iter()
-            .enumerate()
-            .map(|(client, &count)| {
-                let ends = &ends;
-                let opened = primary.wire();
-                scope.spawn(move || count_up(opened.ok(), client, count, ends))
-            })
-            .collect();
-        if syncs {
-            // A replica with an unknown replication history needs a full sync.
-            replica.query(&["REPLICAOF", "NO", "ONE"])?;
-            replica.query(&["SET", "stray", "1"])?;
-            replica.query(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
-        }
-        wait::pause(span);
-        if rewrites {
-            // This fails harmlessly if a rewrite is already running.
-            primary.wire()?.call(&["BGREWRITEAOF"])?;
-            wait::pause(Duration::from_millis(random.below(30)));
-            totals.rewriting +=
-                u32::from(primary.info("persistence", "aof_rewrite_in_progress") == "1");
-        }
-        if syncs {
-            let syncs_now = replica.info("replication", "master_sync_in_progress") == "1";
-            totals.syncing += u32::from(syncs_now);
-        }
-        harness::process::signal_process(process_id, rustix::process::Signal::KILL);
-        ends.store(true, Ordering::SeqCst);
-        let joined = clients
-            .into_iter()
-            .map(|client| client.join().map_err(|_| Failure::new("a client's thread panicked")));
-        joined.collect()
-    })
-}
-
-/// Increments a key until the server is killed. Returns the last acknowledged value.
-fn count_up(wire: Option<Wire>, client: usize, count: u64, ends: &AtomicBool) -> u64 {
-    let (mut acknowledged, Some(mut wire)) = (count, wire) else { return count };
-    while !ends.load(Ordering::SeqCst) {
-        let commands: Vec<Vec<String>> = (1..=DEPTH)
-            .map(|step| {
-                let value = (acknowledged + step).to_string();
-                vec!["SET".to_owned(), format!("client:{client}"), value]
-            })
-            .collect();
-        match wire.pipeline(&commands) {
-            Ok(_) => acknowledged += DEPTH,
-            Err(_) => break,
-        }
+    let clients = counters::start(primary, counts, DEPTH)?;
+    if syncs {
+        // A replica with an unknown replication history needs a full sync.
+        replica.query(&["REPLICAOF", "NO", "ONE"])?;
+        replica.query(&["SET", "stray", "1"])?;
+        replica.query(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()])?;
     }
-    acknowledged
-}
-
-/// Returns the value of each client's key.
-fn held(primary: &Node) -> Outcome<Vec<u64>> {
-    let mut wire = primary.wire()?;
-    (0..CLIENTS)
-        .map(|client| {
-            let text = wire.ok(&["GET", &format!("client:{client}")])?.text();
-            Ok(text.parse().unwrap_or(0))
-        })
-        .collect()
+    wait::pause(span);
+    if rewrites {
+        // This fails harmlessly if a rewrite is already running.
+        primary.wire()?.call(&["BGREWRITEAOF"])?;
+        wait::pause(Duration::from_millis(random.below(30)));
+        totals.rewriting +=
+            u32::from(primary.info("persistence", "aof_rewrite_in_progress") == "1");
+    }
+    if syncs {
+        let syncs_now = replica.info("replication", "master_sync_in_progress") == "1";
+        totals.syncing += u32::from(syncs_now);
+    }
+    harness::process::signal_process(process_id, rustix::process::Signal::KILL);
+    let writes = writer::stop_all(clients)?;
+    Ok(counts
+        .iter()
+        .zip(writes)
+        .map(|(count, writes)| count + writes.acknowledged() * DEPTH)
+        .collect())
 }

@@ -10,6 +10,7 @@ pub mod backups;
 pub mod cluster_drill;
 pub mod combined;
 pub mod console;
+mod counters;
 pub mod crash;
 pub mod differential;
 mod doubles;

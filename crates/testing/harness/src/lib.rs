@@ -29,3 +29,4 @@ pub mod verdicts;
 pub mod wait;
 pub mod wire;
 pub mod workspace;
+pub mod writer;

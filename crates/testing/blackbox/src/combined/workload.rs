@@ -13,12 +13,12 @@ use harness::node::START_MS;
 use harness::topology::Topology;
 use harness::wait;
 use harness::wire::{ValueExt, Wire, shown};
+use harness::writer::{self, Attempt, Pace, Writer};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
-use std::{fmt, thread};
+use std::{fmt, mem};
 
 /// Text that every large value contains.
 pub(super) const MARKER: &str = "confidential";
@@ -32,6 +32,7 @@ const CACHE_VALUE_BYTES: usize = 8_000;
 const CACHE_KEYS: u64 = 2_000;
 /// The acknowledged writes of each writer before and after an operation.
 const STEP_WRITES: u64 = 100;
+const PACE: Pace = Pace { acknowledged_ms: 2, failed_ms: 10 };
 const PROGRESS_MS: u64 = 180_000;
 /// The errors that an operation may cause. After any of them, the client tries another server.
 const EXPECTED_ERRORS: [&str; 10] = [
@@ -63,10 +64,11 @@ pub(super) struct Item {
 
 /// All clients.
 pub(super) struct Workload {
-    writers: Vec<Writer>,
+    clients: Vec<Client>,
 }
 
-struct Writer {
+/// The state of one writer, which lasts from one operation to the next.
+struct Client {
     id: usize,
     items: [Item; ITEMS],
     /// The regions that this writer may use. Only one of them accepts its writes.
@@ -106,13 +108,13 @@ fn words(line: &str, last: &str) -> Vec<String> {
 impl Workload {
     pub(super) fn new(system: &System, seed: u64) -> Workload {
         let mut random = Random::from_seed(seed);
-        let writer = |id: usize| {
+        let client = |id: usize| {
             let mut regions: Vec<_> =
                 system.regions.iter().map(|region| region.topology.clone()).collect();
             if system.combination.has(Feature::Active) {
                 regions.remove(id % 2);
             }
-            Writer {
+            Client {
                 id,
                 items: [Item::default(); ITEMS],
                 routes: [regions[0].shards[0][0]; ITEMS],
@@ -122,12 +124,12 @@ impl Workload {
                 last_error: String::new(),
             }
         };
-        Workload { writers: (0..WRITERS).map(writer).collect() }
+        Workload { clients: (0..WRITERS).map(client).collect() }
     }
 
     /// Returns what each writer knows about the item with this index.
     pub(super) fn items(&self, index: usize) -> impl Iterator<Item = Item> {
-        self.writers.iter().map(move |writer| writer.items[index])
+        self.clients.iter().map(move |client| client.items[index])
     }
 
     /// Writes until every shard evicts keys.
@@ -150,37 +152,25 @@ impl Workload {
 
     /// Runs `operation`, with acknowledged writes of every client before and after it.
     pub(super) fn during(&mut self, operation: impl FnOnce() -> Outcome) -> Outcome {
-        let is_done = AtomicBool::new(false);
-        let counts = [0; WRITERS].map(AtomicU64::new);
-        let progress = || {
-            let goals = counts.each_ref().map(|count| count.load(SeqCst) + STEP_WRITES);
-            wait::until("acknowledged writes", PROGRESS_MS, || {
-                let has_progress =
-                    counts.iter().zip(goals).all(|(count, goal)| count.load(SeqCst) >= goal);
-                (has_progress || is_done.load(SeqCst)).then_some(())
-            })
-        };
-        let outcome = thread::scope(|scope| {
-            let is_done = &is_done;
-            let threads: Vec<_> = (self.writers.iter_mut().zip(&counts))
-                .map(|(writer, count)| scope.spawn(move || writer.run(is_done, count)))
-                .collect();
-            let outcome = progress().and_then(|()| operation()).and_then(|()| progress());
-            is_done.store(true, SeqCst);
-            for thread in threads {
-                thread.join().map_err(|_| Failure::new("a writer has panicked"))??;
-            }
-            outcome
-        });
+        let start =
+            |client| Writer::with_state(client, PACE, |client: &mut Client, _| client.attempt());
+        let writers: Vec<_> = mem::take(&mut self.clients).into_iter().map(start).collect();
+        let progress = || writer::await_all(&writers, STEP_WRITES, PROGRESS_MS);
+        let outcome = progress().and_then(|()| operation()).and_then(|()| progress());
+        for mut client in writer::stop_all(writers)?.into_iter().map(|writes| writes.state) {
+            // Idle connections would count in the servers' resource use.
+            client.connections.clear();
+            self.clients.push(client);
+        }
         outcome
-            .during(|| format!("the last error of a client was \"{}\"", self.writers[0].last_error))
+            .during(|| format!("the last error of a client was \"{}\"", self.clients[0].last_error))
     }
 }
 
 impl fmt::Display for Workload {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sum = |count: fn(&Item) -> u64| {
-            self.writers.iter().flat_map(|writer| &writer.items).map(count).sum::<u64>()
+            self.clients.iter().flat_map(|client| &client.items).map(count).sum::<u64>()
         };
         let acknowledged = sum(|item| item.acknowledged_writes);
         let unknown = sum(|item| item.unknown_writes);
@@ -191,20 +181,15 @@ impl fmt::Display for Workload {
     }
 }
 
-impl Writer {
-    /// Writes until `is_done`, and counts the acknowledged writes. Ends all writers after an unexpected error.
-    fn run(&mut self, is_done: &AtomicBool, count: &AtomicU64) -> Outcome {
-        let mut outcome = Ok(());
-        while outcome.is_ok() && !is_done.load(SeqCst) {
-            let index = usize::try_from(self.random.below(ITEMS as u64))?;
-            outcome = self.write(index).map(|is_acknowledged| {
-                count.fetch_add(is_acknowledged.into(), SeqCst);
-                wait::pause(Duration::from_millis(if is_acknowledged { 2 } else { 10 }));
-            });
+impl Client {
+    /// Writes a random item. An unexpected error reply is a failure.
+    fn attempt(&mut self) -> Outcome<Attempt> {
+        let index = usize::try_from(self.random.below(ITEMS as u64))?;
+        if self.write(index)? {
+            Ok(Attempt::Acknowledged)
+        } else {
+            Ok(Attempt::Failed(self.last_error.clone()))
         }
-        is_done.store(true, SeqCst);
-        self.connections.clear();
-        outcome
     }
 
     /// Sends the next version of an item, and returns whether it was acknowledged.

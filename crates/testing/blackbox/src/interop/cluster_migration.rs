@@ -8,16 +8,14 @@ use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::{Node, REPLY_MS};
 use harness::shards::{self, LIMIT_MS, SHARDS, SLOTS};
 use harness::wire::{ValueExt, Wire, shown};
+use harness::writer::{self, Attempt, Pace, Writer};
 use harness::{run, wait};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
-use std::time::Duration;
 
 /// The pause between two writes to a shard.
-const WRITE_INTERVAL: Duration = Duration::from_millis(10);
+const PACE: Pace = Pace::every(10);
 /// Writes that each shard must acknowledge between two steps.
-const WRITES_PER_STEP: usize = 10;
+const WRITES_PER_STEP: u64 = 10;
 /// Long enough that a busy host causes no automatic failover, which may lose writes with any product.
 const NODE_TIMEOUT: &str = "5000";
 /// The wait for one manual failover. Nodes do not vote twice for one shard within two node timeouts.
@@ -30,14 +28,6 @@ const SAMPLES: [(&str, &str); 5] = [
     ("ZADD KEY 1 a 2.5 b", "ZRANGE KEY 0 -1 WITHSCORES"),
     ("XADD KEY 1-1 field value", "XRANGE KEY - +"),
 ];
-
-/// The progress of the client that writes to one shard. It adds 0, 1, 2 and so on to a set, and repeats a write until it is
-/// acknowledged.
-#[derive(Default)]
-struct Writer {
-    acknowledged: AtomicUsize,
-    stops: AtomicBool,
-}
 
 /// Runs the case.
 pub fn there_and_back(context: &CaseContext) -> Outcome {
@@ -54,27 +44,16 @@ pub fn there_and_back(context: &CaseContext) -> Outcome {
     samples(&old, |(write, _)| write)?;
     let expected = samples(&old, |(_, read)| read)?;
     let seeds: Vec<u16> = old.iter().chain(&new).map(|node| node.port).collect();
-    let writers: [Writer; SHARDS] = Default::default();
-    thread::scope(|scope| {
-        for (shard, writer) in writers.iter().enumerate() {
-            let seeds = &seeds;
-            scope.spawn(move || writer.run(shard, seeds));
-        }
-        let outcome = (|| {
-            migrate(context, &old, &new, &writers).during(|| "to Redoubt".to_owned())?;
-            verify(&new, &writers, &expected).during(|| "on Redoubt".to_owned())?;
-            old.truncate(SHARDS);
-            for node in &old {
-                node.query(&["CLUSTER", "RESET", "HARD"])?;
-            }
-            migrate(context, &new, &old, &writers).during(|| "back".to_owned())?;
-            verify(&old, &writers, &expected).during(|| "after the way back".to_owned())
-        })();
-        for writer in &writers {
-            writer.stops.store(true, Ordering::Relaxed);
-        }
-        outcome
-    })
+    let writers: Vec<_> = (0..SHARDS).map(|shard| start_writer(shard, seeds.clone())).collect();
+    migrate(context, &old, &new, &writers).during(|| "to Redoubt".to_owned())?;
+    verify(&new, &writers, &expected).during(|| "on Redoubt".to_owned())?;
+    old.truncate(SHARDS);
+    for node in &old {
+        node.query(&["CLUSTER", "RESET", "HARD"])?;
+    }
+    migrate(context, &new, &old, &writers).during(|| "back".to_owned())?;
+    verify(&old, &writers, &expected).during(|| "after the way back".to_owned())?;
+    writer::stop_all(writers).map(drop)
 }
 
 /// Replaces the nodes `old`, of which the primaries come first, with `new`.
@@ -185,7 +164,7 @@ fn verify(primaries: &[Node], writers: &[Writer], expected: &[String]) -> Outcom
     let found = samples(primaries, |(_, read)| read)?;
     ensure(found == expected, || format!("{expected:?} became {found:?}"))?;
     for (shard, (node, writer)) in primaries.iter().zip(writers).enumerate() {
-        let acknowledged = writer.acknowledged();
+        let acknowledged = writer.progress().acknowledged();
         let reply = node.wire()?.ok(&["SMEMBERS", &key(shard)])?;
         let members: BTreeSet<String> = reply.items().iter().map(ValueExt::text).collect();
         let lost =
@@ -197,39 +176,28 @@ fn verify(primaries: &[Node], writers: &[Writer], expected: &[String]) -> Outcom
 
 /// Waits until every shard has acknowledged more writes.
 fn await_writes(writers: &[Writer]) -> Outcome {
-    let goals: Vec<usize> =
-        writers.iter().map(|one| one.acknowledged() + WRITES_PER_STEP).collect();
-    let is_reached = || writers.iter().zip(&goals).all(|(one, &goal)| one.acknowledged() >= goal);
-    wait::until("writes to every shard", LIMIT_MS, || is_reached().then_some(()))
+    writer::await_all(writers, WRITES_PER_STEP, LIMIT_MS)
 }
 
 fn key(shard: usize) -> String {
     format!("{{{}}}written", SLOTS[shard].2)
 }
 
-impl Writer {
-    fn acknowledged(&self) -> usize {
-        self.acknowledged.load(Ordering::Relaxed)
-    }
-
-    /// Writes until it is stopped. Follows MOVED, and tries the next seed node after any other error.
-    fn run(&self, shard: usize, seeds: &[u16]) {
-        let key = key(shard);
-        let mut seeds = seeds.iter().copied().cycle();
-        let mut wire: Option<Wire> = None;
-        while !self.stops.load(Ordering::Relaxed) {
-            wait::pause(WRITE_INTERVAL);
-            let request = ["SADD", &key, &self.acknowledged().to_string()];
-            let reply = wire.as_mut().and_then(|wire| wire.call(&request).ok());
-            if reply.as_ref().is_some_and(|reply| reply.as_integer().is_some()) {
-                self.acknowledged.fetch_add(1, Ordering::Relaxed);
-                continue;
-            }
-            let error = reply.as_ref().and_then(resp::Value::as_error).unwrap_or_default();
-            let moved =
-                error.strip_prefix("MOVED ").and_then(|to| to.rsplit(':').next()?.parse().ok());
-            let port = moved.or_else(|| seeds.next());
-            wire = port.and_then(|port| Wire::open(port, REPLY_MS, None).ok());
+/// Adds 0, 1, 2 and so on to a set in `shard`. Follows MOVED, and tries the next seed node after any other error.
+fn start_writer(shard: usize, seeds: Vec<u16>) -> Writer {
+    let key = key(shard);
+    let mut seeds = seeds.into_iter().cycle();
+    let mut wire: Option<Wire> = None;
+    Writer::start(PACE, move |number| {
+        let request = ["SADD", &key, &number.to_string()];
+        let reply = wire.as_mut().and_then(|wire| wire.call(&request).ok());
+        if reply.as_ref().is_some_and(|reply| reply.as_integer().is_some()) {
+            return Ok(Attempt::Acknowledged);
         }
-    }
+        let error = reply.as_ref().and_then(resp::Value::as_error).unwrap_or("no reply".into());
+        let moved = error.strip_prefix("MOVED ").and_then(|to| to.rsplit(':').next()?.parse().ok());
+        let port = moved.or_else(|| seeds.next());
+        wire = port.and_then(|port| Wire::open(port, REPLY_MS, None).ok());
+        Ok(Attempt::Failed(error.into_owned()))
+    })
 }

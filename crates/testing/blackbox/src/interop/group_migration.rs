@@ -9,11 +9,9 @@ use harness::program::{Kind, Program};
 use harness::setup::peers::Peer;
 use harness::wait;
 use harness::wire::{ValueExt, Wire, shown};
+use harness::writer::{Attempt, Pace, Writer};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::thread;
-use std::time::Duration;
 
 /// Servers in a group.
 const SERVERS: u16 = 2;
@@ -26,7 +24,7 @@ const STEP_MS: u64 = 60_000;
 /// Writes that must be acknowledged between two steps.
 const WRITES_PER_STEP: u64 = 50;
 /// The pause between two writes.
-const WRITE_EVERY: Duration = Duration::from_millis(2);
+const PACE: Pace = Pace::every(2);
 
 /// A command that creates data before the move, and a command that reads the data.
 type Sample = (&'static str, &'static str);
@@ -66,22 +64,17 @@ pub fn there_and_back(context: &CaseContext) -> Outcome {
         primary.query(&write.split(' ').collect::<Vec<_>>())?;
     }
     let before = read(primary, &samples)?;
-    let client = Client { first_sentinel, stop: AtomicBool::new(false), count: AtomicU64::new(0) };
-    let (returned, acknowledged) = thread::scope(|scope| {
-        let writer = scope.spawn(|| client.write());
-        let returned =
-            original.migrate(&context.redoubt, &generation(1), &client).and_then(|redoubt| {
-                check_doctor(context, &redoubt)?;
-                redoubt
-                    .migrate(&context.redis, &generation(2), &client)
-                    .during(|| "the way back".to_owned())
-            });
-        client.stop.store(true, SeqCst);
-        (returned, writer.join())
-    });
+    let client = start_client(first_sentinel);
+    let returned =
+        original.migrate(&context.redoubt, &generation(1), &client).and_then(|redoubt| {
+            check_doctor(context, &redoubt)?;
+            redoubt
+                .migrate(&context.redis, &generation(2), &client)
+                .during(|| "the way back".to_owned())
+        });
     let returned =
         returned.during(|| format!("see the logs in {}", context.directory.display()))?;
-    let acknowledged = acknowledged.map_err(|_| Failure::new("the writer panicked"))?;
+    let acknowledged = client.stop()?.state;
     let primary = returned.primary()?;
     let log = primary.wire()?.ok(&["LRANGE", "log", "0", "-1"])?;
     let stored: HashSet<String> = log.items().iter().map(ValueExt::text).collect();
@@ -152,9 +145,9 @@ impl Group {
         self,
         program: &Program,
         generation: &Generation,
-        client: &Client,
+        client: &Writer<Vec<String>>,
     ) -> Outcome<Group> {
-        client.progress()?;
+        client.await_writes(WRITES_PER_STEP, STEP_MS)?;
         let new = Group::start(program, generation, Some(self.primary()?))?;
         let sentinels = || self.sentinels.iter().chain(&new.sentinels);
         let coordinator = &(if new.kind == Kind::Redoubt { &new } else { &self }).sentinels[0];
@@ -176,7 +169,7 @@ impl Group {
             let ready = replicas.items().iter().filter(is_ready).count();
             (ready == usize::from(2 * SERVERS - 1)).then_some(())
         })?;
-        client.progress()?;
+        client.await_writes(WRITES_PER_STEP, STEP_MS)?;
         coordinator.query(&["SENTINEL", "FAILOVER", "mymaster"])?;
         let port = wait::until("the new primary", STEP_MS, || new.primary().ok())?.port.to_string();
         for sentinel in sentinels() {
@@ -193,12 +186,12 @@ impl Group {
             };
             (servers.filter(is_attached).count() == usize::from(2 * SERVERS - 1)).then_some(())
         })?;
-        client.progress()?;
+        client.await_writes(WRITES_PER_STEP, STEP_MS)?;
         drop(self);
         for sentinel in &new.sentinels {
             forget_stopped_sentinels(sentinel)?;
         }
-        client.progress()?;
+        client.await_writes(WRITES_PER_STEP, STEP_MS)?;
         Ok(new)
     }
 }
@@ -248,47 +241,33 @@ fn group_field(sentinel: &Node, name: &str) -> String {
     reply.map(|reply| reply.field(name)).unwrap_or_default()
 }
 
-/// An application that queries the sentinels for the primary, and again only after an error.
-struct Client {
-    first_sentinel: u16,
-    stop: AtomicBool,
-    /// Acknowledged writes.
-    count: AtomicU64,
+/// Starts an application that appends increasing numbers to a list. Its state is the acknowledged numbers.
+///
+/// It queries the sentinels for the primary at the start, and again only after an error.
+fn start_client(first_sentinel: u16) -> Writer<Vec<String>> {
+    let mut connection = None;
+    // A failed RPUSH may have taken effect, so its number is not used again.
+    let mut number = 0_u64;
+    Writer::with_state(Vec::new(), PACE, move |acknowledged, _| {
+        number += 1;
+        let Some(mut wire) = connection.take().or_else(|| connect(first_sentinel)) else {
+            return Ok(Attempt::Failed("cannot connect to the primary".to_owned()));
+        };
+        if let Err(failure) = wire.ok(&["RPUSH", "log", &number.to_string()]) {
+            return Ok(Attempt::Failed(failure.to_string()));
+        }
+        acknowledged.push(number.to_string());
+        connection = Some(wire);
+        Ok(Attempt::Acknowledged)
+    })
 }
 
-impl Client {
-    /// Appends increasing numbers to a list until it is stopped. Returns the acknowledged numbers.
-    fn write(&self) -> Vec<String> {
-        let mut acknowledged = Vec::new();
-        let mut connection = None;
-        for number in (0_u64..).take_while(|_| !self.stop.load(SeqCst)) {
-            wait::pause(WRITE_EVERY);
-            let Some(mut wire) = connection.take().or_else(|| self.connect()) else { continue };
-            if wire.ok(&["RPUSH", "log", &number.to_string()]).is_ok() {
-                acknowledged.push(number.to_string());
-                self.count.fetch_add(1, SeqCst);
-                connection = Some(wire);
-            }
-        }
-        acknowledged
-    }
-
-    /// Connects to the primary that the oldest running sentinel names.
-    fn connect(&self) -> Option<Wire> {
-        let mut ports = self.first_sentinel..self.first_sentinel + GENERATIONS * SENTINELS;
-        let mut sentinel = ports.find_map(|port| Wire::open(port, REPLY_MS, None).ok())?;
-        let address = sentinel.ok(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"]).ok()?;
-        let mut wire =
-            Wire::open(address.items().get(1)?.text().parse().ok()?, REPLY_MS, None).ok()?;
-        wire.ok(&["AUTH", "app", "secret"]).ok()?;
-        Some(wire)
-    }
-
-    /// Waits until more writes are acknowledged.
-    fn progress(&self) -> Outcome {
-        let target = self.count.load(SeqCst) + WRITES_PER_STEP;
-        wait::until("acknowledged writes", STEP_MS, || {
-            (self.count.load(SeqCst) >= target).then_some(())
-        })
-    }
+/// Connects to the primary that the oldest running sentinel names.
+fn connect(first_sentinel: u16) -> Option<Wire> {
+    let mut ports = first_sentinel..first_sentinel + GENERATIONS * SENTINELS;
+    let mut sentinel = ports.find_map(|port| Wire::open(port, REPLY_MS, None).ok())?;
+    let address = sentinel.ok(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"]).ok()?;
+    let mut wire = Wire::open(address.items().get(1)?.text().parse().ok()?, REPLY_MS, None).ok()?;
+    wire.ok(&["AUTH", "app", "secret"]).ok()?;
+    Some(wire)
 }

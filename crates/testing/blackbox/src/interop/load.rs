@@ -4,9 +4,7 @@
 use base::random::Random;
 use harness::failure::Outcome;
 use harness::wire::Wire;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::thread::{self, JoinHandle};
+use harness::writer::{Attempt, Pace, Writer};
 
 /// The pipeline depth.
 const BATCH: u64 = 20;
@@ -15,50 +13,12 @@ const KEYS: u64 = 3_000;
 /// The maximum length of a value.
 const VALUE_MAX: u64 = 20_000;
 
-/// A running writer.
-pub struct Load {
-    stop: Arc<AtomicBool>,
-    batches: Arc<AtomicU64>,
-    thread: Option<JoinHandle<Outcome>>,
-}
-
-impl Load {
-    /// Starts writing over `wire`.
-    pub fn start(mut wire: Wire, seed: u64) -> Load {
-        let stop = Arc::new(AtomicBool::new(false));
-        let batches = Arc::new(AtomicU64::new(0));
-        let stopped = Arc::clone(&stop);
-        let count = Arc::clone(&batches);
-        let thread = thread::spawn(move || {
-            let mut random = Random::from_seed(seed);
-            while !stopped.load(SeqCst) {
-                write(&mut wire, &mut random)?;
-                count.fetch_add(1, SeqCst);
-            }
-            Ok(())
-        });
-        Load { stop, batches, thread: Some(thread) }
-    }
-
-    /// Returns the number of acknowledged batches.
-    pub fn batches(&self) -> u64 {
-        self.batches.load(SeqCst)
-    }
-
-    /// Stops the load.
-    ///
-    /// # Errors
-    /// Returns the error that stopped the load earlier, if any.
-    pub fn finish(mut self) -> Outcome {
-        self.stop.store(true, SeqCst);
-        self.thread.take().map_or(Ok(()), |thread| thread.join().unwrap_or(Ok(())))
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        self.stop.store(true, SeqCst);
-    }
+/// Starts writing batches over `wire`. Any error reply ends the writer with a failure.
+pub fn start(mut wire: Wire, seed: u64) -> Writer {
+    let mut random = Random::from_seed(seed);
+    Writer::start(Pace::default(), move |_| {
+        write(&mut wire, &mut random).map(|()| Attempt::Acknowledged)
+    })
 }
 
 /// Writes one batch.

@@ -2,13 +2,14 @@
 
 use super::CaseContext;
 use super::compare;
-use super::load::{self, Load};
+use super::load;
 use base::random::Random;
 use harness::failure::{Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
 use harness::proxy::Proxy;
 use harness::wait;
+use harness::writer::Writer;
 
 /// The number of batches that the load must complete before and after an event.
 const BATCHES: u64 = 150;
@@ -42,11 +43,11 @@ fn server(context: &CaseContext, program: &Program, name: &str) -> Outcome<Node>
 fn under_load(context: &CaseContext, primary: &Program, replica: &Program) -> Outcome {
     let primary = server(context, primary, "primary")?;
     let replica = server(context, replica, "replica")?;
-    let load = Load::start(primary.wire()?, 1);
+    let load = load::start(primary.wire()?, 1);
     progress(&load)?;
     replica.follow(primary.port)?;
     progress(&load)?;
-    load.finish()?;
+    load.stop()?;
     compare::after_catch_up(&primary, &replica)?;
     refuses_writes(&replica)
 }
@@ -56,21 +57,20 @@ pub fn slow_link(context: &CaseContext) -> Outcome {
     let primary = server(context, &context.redoubt, "primary")?;
     let replica = server(context, &context.redoubt, "replica")?;
     let proxy = Proxy::start(primary.port)?;
-    let load = Load::start(primary.wire()?, 5);
+    let load = load::start(primary.wire()?, 5);
     progress(&load)?;
     proxy.delay(SLOW_MS);
     replica.query(&["REPLICAOF", "127.0.0.1", &proxy.port.to_string()])?;
     progress(&load)?;
     replica.linked()?;
-    load.finish()?;
+    load.stop()?;
     proxy.delay(0);
     compare::after_catch_up(&primary, &replica)
 }
 
 /// Waits until the load has done another [`BATCHES`].
-pub(super) fn progress(load: &Load) -> Outcome {
-    let target = load.batches() + BATCHES;
-    wait::until("progress of the load", LOAD_MS, || (load.batches() >= target).then_some(()))
+pub(super) fn progress(load: &Writer) -> Outcome {
+    load.await_writes(BATCHES, LOAD_MS)
 }
 
 fn refuses_writes(replica: &Node) -> Outcome {
@@ -86,11 +86,11 @@ pub fn chain(context: &CaseContext) -> Outcome {
     let top = server(context, &context.redis, "top")?;
     let middle = server(context, &context.redoubt, "middle")?;
     let bottom = server(context, &context.redis, "bottom")?;
-    let load = Load::start(top.wire()?, 2);
+    let load = load::start(top.wire()?, 2);
     middle.follow(top.port)?;
     bottom.follow(middle.port)?;
     progress(&load)?;
-    load.finish()?;
+    load.stop()?;
     compare::after_catch_up(&top, &middle)?;
     compare::after_catch_up(&middle, &bottom)
 }

@@ -1,6 +1,6 @@
 //! Tests TLS: replication between Redis and Redoubt, and client libraries during a failover.
 
-use super::load::Load;
+use super::load;
 use super::replication::progress;
 use super::{CaseContext, compare, up};
 use crate::drill::writers::Writer;
@@ -49,10 +49,10 @@ fn replicates(context: &CaseContext, primary: &Program, replica: &Program) -> Ou
     certificates::certify(&context.directory)?;
     let (primary, tls_port) = server(context, primary, "primary")?;
     let (replica, _) = server(context, replica, "replica")?;
-    let load = Load::start(primary.wire()?, 1);
+    let load = load::start(primary.wire()?, 1);
     replica.follow(tls_port)?;
     progress(&load)?;
-    load.finish()?;
+    load.stop()?;
     compare::after_catch_up(&primary, &replica)
 }
 

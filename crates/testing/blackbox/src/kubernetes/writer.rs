@@ -7,25 +7,22 @@
 //! must accept them.
 
 use super::login::{Login, accepted};
-use base::lock::{Mutex, Rank};
 use base::{Millis, clock};
 use client::Client;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::wait;
 use harness::wire::ValueExt;
-use std::collections::BTreeMap;
+use harness::writer::{self, Attempt, Pace, Progress};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The maximum time for which servers may require different credentials during a change.
 const TURN_MS_MAX: u64 = 4_000;
 /// The time that Kubernetes adds to a write gap: the endpoint controller and kube-proxy react to a label within
 /// seconds.
 const CLUSTER_DELAY_MS: u64 = 4_000;
-/// The pause between two writes.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The pauses between two writes.
+const PACE: Pace = Pace { acknowledged_ms: 10, failed_ms: 110 };
 /// The timeout for the data to become readable.
 const READ_MS: u64 = 30_000;
 /// The errors for a missing password, a wrong password, and a password that the server does not require.
@@ -45,26 +42,15 @@ pub enum Route {
 /// A client that writes.
 pub struct Writer {
     client: ClientConfig,
-    shared: Arc<Shared>,
-    writing: JoinHandle<WriteStats>,
+    writing: writer::Writer<Refusals>,
 }
 
-/// The state that is shared with the writing thread.
-#[derive(Debug)]
-struct Shared {
-    acknowledged: AtomicU64,
-    is_over: AtomicBool,
-    last_error: Mutex<String>,
-}
-
-/// The statistics of the writing thread.
-#[derive(Debug, Default)]
-struct WriteStats {
-    longest_gap_ms: u64,
-    /// The time at which the credentials were first rejected. `refused_ms` is the time from then to the last rejection.
-    first_refusal: Option<Millis>,
-    refused_ms: u64,
-    errors: BTreeMap<String, u64>,
+/// The period in which servers rejected the credentials.
+#[derive(Default)]
+struct Refusals {
+    first: Option<Millis>,
+    /// The time from the first rejection to the last.
+    span_ms: u64,
 }
 
 /// The connection parameters of a client.
@@ -90,15 +76,13 @@ impl Writer {
         let tag = format!("{{{route:?} {password}}}");
         let namespace = namespace.to_owned();
         let client = ClientConfig { route, namespace, tag, login, is_later: Arc::default() };
-        let shared = Arc::new(Shared {
-            acknowledged: AtomicU64::new(0),
-            is_over: AtomicBool::new(false),
-            last_error: Mutex::new(Rank::Leaf, String::new()),
-        });
-        let known = client.clone();
-        let seen = shared.clone();
-        let writing = thread::spawn(move || known.write(&seen));
-        let writer = Writer { client, shared, writing };
+        let config = client.clone();
+        let mut connection = None;
+        let writing =
+            writer::Writer::with_state(Refusals::default(), PACE, move |refusals, count| {
+                Ok(config.write(&mut connection, count + 1, refusals))
+            });
+        let writer = Writer { client, writing };
         writer.await_writes(READ_MS)?;
         Ok(writer)
     }
@@ -108,17 +92,13 @@ impl Writer {
     /// # Errors
     /// Returns an error if no write is accepted within `limit_ms`.
     pub fn await_writes(&self, limit_ms: u64) -> Outcome {
-        let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
         // The reply to an earlier write may still be in flight.
-        let wanted = acknowledged() + 2;
-        let what = format!("writes by {:?}", self.client.route);
-        let waited = wait::until(&what, limit_ms, || (acknowledged() >= wanted).then_some(()));
-        waited.during(|| self.shared.last_error.lock().clone())
+        self.writing.await_writes(2, limit_ms).during(|| format!("{:?}", self.client.route))
     }
 
     /// Returns a handle to the client's writes, including those until it is finished.
     pub fn written(&self) -> WriteLog {
-        WriteLog { client: self.client.clone(), shared: self.shared.clone() }
+        WriteLog { client: self.client.clone(), progress: Arc::clone(self.writing.progress()) }
     }
 
     /// Returns whether the client has switched to the fallback credentials.
@@ -131,32 +111,31 @@ impl Writer {
     /// # Errors
     /// Returns an error if a write was lost or a write gap exceeded `gap_ms_max`.
     pub fn finish(self, gap_ms_max: u64) -> Outcome<u64> {
-        self.shared.is_over.store(true, Ordering::Relaxed);
-        let stats = self.writing.join().map_err(|_| Failure::new("the writer panicked"))?;
-        let all = self.shared.acknowledged.load(Ordering::Relaxed);
+        let writes = self.writing.stop()?;
+        let all = writes.acknowledged();
         let lost = self.client.lost(all)?;
-        let gap = stats.longest_gap_ms;
+        let gap = writes.longest_gap_ms();
         let ClientConfig { namespace, route, .. } = &self.client;
         println!("  {namespace}, {route:?}: {all} writes, {lost} lost, longest gap {gap} ms");
-        for (error, count) in &stats.errors {
+        for (error, count) in &writes.errors {
             println!("    {count} x {error}");
         }
         ensure(lost == 0, || format!("{lost} of {all} acknowledged writes were lost"))?;
         let gap_ms_max = gap_ms_max + CLUSTER_DELAY_MS;
         let text = || format!("no write for {gap} ms, {gap_ms_max} ms were allowed");
         ensure(gap <= gap_ms_max, text)?;
-        let refused = stats.refused_ms;
+        let refused = writes.state.span_ms;
         ensure(refused <= TURN_MS_MAX, || {
             format!("servers required different credentials for {refused} ms")
         })?;
-        Ok(stats.errors.values().sum())
+        Ok(writes.errors.values().sum())
     }
 }
 
 /// The writes of a client, which can be verified on another group.
 pub struct WriteLog {
     client: ClientConfig,
-    shared: Arc<Shared>,
+    progress: Arc<Progress>,
 }
 
 impl WriteLog {
@@ -166,7 +145,7 @@ impl WriteLog {
     /// Returns an error if the group accepts no client within `limit_ms`, or a write is missing.
     pub fn verify_at(&self, route: Route, login: Login, limit_ms: u64) -> Outcome {
         let there = ClientConfig { route, login, ..self.client.clone() };
-        let count = self.shared.acknowledged.load(Ordering::Relaxed);
+        let count = self.progress.acknowledged();
         let mut why = String::new();
         let first = wait::until("a successful read", limit_ms, || {
             let read = there.connect().and_then(|mut client| {
@@ -185,46 +164,31 @@ impl WriteLog {
 }
 
 impl ClientConfig {
-    fn write(&self, shared: &Shared) -> WriteStats {
-        let mut stats = WriteStats::default();
-        let mut connection = None;
-        let mut last = None;
-        while !shared.is_over.load(Ordering::Relaxed) {
-            let number = shared.acknowledged.load(Ordering::Relaxed) + 1;
-            let set = ["SET".to_owned(), self.key(number), number.to_string()];
-            let mut written = || -> Outcome {
-                let client = match &mut connection {
-                    Some(client) => client,
-                    none => none.insert(self.connect()?),
-                };
-                accepted(client.call(&set)?).map(drop)
-            };
-            if let Err(failure) = written() {
+    /// Makes one attempt to write `number`. The connection is closed after a failure.
+    fn write(
+        &self,
+        connection: &mut Option<Client>,
+        number: u64,
+        refusals: &mut Refusals,
+    ) -> Attempt {
+        let set = ["SET".to_owned(), self.key(number), number.to_string()];
+        let client = connection.take().map_or_else(|| self.connect(), Ok);
+        match client.and_then(|mut client| accepted(client.call(&set)?).map(|_| client)) {
+            Ok(client) => {
+                *connection = (!self.login.reconnects).then_some(client);
+                Attempt::Acknowledged
+            }
+            Err(failure) => {
                 let why = failure.to_string();
-                shared.last_error.lock().clone_from(&why);
                 let is_refused = REFUSALS.iter().any(|start| why.starts_with(start));
                 if is_refused && self.login.later.is_some() {
                     self.is_later.store(true, Ordering::Relaxed);
                     let now = clock::monotonic();
-                    let first = *stats.first_refusal.get_or_insert(now);
-                    stats.refused_ms = now.since(first).0;
+                    refusals.span_ms = now.since(*refusals.first.get_or_insert(now)).0;
                 }
-                *stats.errors.entry(why).or_default() += 1;
-                connection = None;
-                wait::pause(PAUSE * 10);
-            } else {
-                shared.acknowledged.store(number, Ordering::Relaxed);
-                let now = clock::monotonic();
-                let gap = last.map_or(0, |last| now.since(last).0);
-                stats.longest_gap_ms = stats.longest_gap_ms.max(gap);
-                last = Some(now);
-                if self.login.reconnects {
-                    connection = None;
-                }
+                Attempt::Failed(why)
             }
-            wait::pause(PAUSE);
         }
-        stats
     }
 
     /// Counts the missing keys among the first `all` numbers.

@@ -1,9 +1,9 @@
 //! The cases of active-passive replication: lag, switchovers, failovers within a region, and promotions.
 
+mod keys;
 mod lag;
 mod promotions;
 mod site;
-mod writer;
 
 use harness::failure::{Outcome, ensure};
 use harness::program::Program;
@@ -11,7 +11,6 @@ use harness::verdicts::Verdicts;
 use harness::{wait, workspace};
 use site::{LIMIT_MS, Site};
 use std::path::Path;
-use writer::Writer;
 
 /// Runs a case in its own directory, and returns its measurements.
 type CaseFn = fn(&Program, &Path, usize) -> Outcome<String>;
@@ -40,25 +39,25 @@ fn switchovers(program: &Program, dir: &Path, rounds: usize, is_cluster: bool) -
     let [mut active, mut passive] = Site::pair(program, dir, is_cluster)?;
     passive.catch_up_with(&active)?;
     let syncs = active.full_syncs() + passive.full_syncs();
-    let writer = Writer::start([active.ports(), passive.ports()].concat(), "w");
+    let writer = keys::start([active.ports(), passive.ports()].concat(), "w");
     for _ in 0..rounds {
-        writer.await_writes()?;
+        keys::await_writes(&writer)?;
         passive.run(&["switchover", "--timeout", "60000", &passive.remote(), &active.remote()])?;
         std::mem::swap(&mut active, &mut passive);
     }
-    writer.await_writes()?;
+    keys::await_writes(&writer)?;
     let writes = writer.stop()?;
     passive.catch_up_with(&active)?;
     for site in [&active, &passive] {
-        let lost = writes.missing(&site.ports())?.len();
+        let lost = keys::missing(&writes, &site.ports())?.len();
         ensure(lost == 0, || format!("{lost} acknowledged writes were lost"))?;
     }
     let syncs = active.full_syncs() + passive.full_syncs() - syncs;
     ensure(syncs == 0, || format!("{syncs} full syncs"))?;
     Ok(format!(
         "{rounds} switchovers, 0 of {} writes lost, no full sync; longest write pause {} ms (target: 600)",
-        writes.len(),
-        writes.longest_pause_ms()
+        writes.acknowledged(),
+        writes.longest_gap_ms()
     ))
 }
 
@@ -67,8 +66,8 @@ fn failovers(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<String>
     let [mut active, mut passive] = Site::pair(program, dir, is_cluster)?;
     passive.catch_up_with(&active)?;
     let syncs = active.full_syncs() + passive.full_syncs();
-    let writer = Writer::start([active.ports(), passive.ports()].concat(), "w");
-    writer.await_writes()?;
+    let writer = keys::start([active.ports(), passive.ports()].concat(), "w");
+    keys::await_writes(&writer)?;
     let old = passive.primaries()[0];
     if is_cluster {
         let port = passive.nodes[old].port.to_string();
@@ -85,18 +84,18 @@ fn failovers(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<String>
         format!("the switchover in the passive region caused {syncs} full syncs")
     })?;
     passive.crash_primary(0)?;
-    writer.await_writes()?;
+    keys::await_writes(&writer)?;
     let writes = writer.stop()?;
     passive.catch_up_with(&active)?;
-    let lost = writes.missing(&active.ports())?.len();
+    let lost = keys::missing(&writes, &active.ports())?.len();
     ensure(lost == 0, || format!("the passive region has accepted {lost} writes"))?;
-    let writer = Writer::start(active.ports(), "x");
-    writer.await_writes()?;
+    let writer = keys::start(active.ports(), "x");
+    keys::await_writes(&writer)?;
     active.crash_primary(0)?;
-    writer.await_writes()?;
+    keys::await_writes(&writer)?;
     writer.stop()?;
     passive.catch_up_with(&active)?;
-    let lost = writes.missing(&passive.ports())?.len();
+    let lost = keys::missing(&writes, &passive.ports())?.len();
     ensure(lost == 0, || format!("{lost} writes were lost"))?;
     Ok("the regions have the same data after 3 failovers".to_owned())
 }

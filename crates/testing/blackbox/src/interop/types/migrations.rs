@@ -18,7 +18,6 @@ use harness::failure::{During, Failure, Outcome, ensure};
 use harness::setup::peers;
 use harness::wait;
 use sides::Side;
-use std::thread;
 use tool::{Run, Tool};
 use traffic::Traffic;
 
@@ -80,20 +79,13 @@ fn there_and_back(context: &CaseContext, mut source: Side, target: &Side, method
     source.fill(STATIC_KEYS)?;
     Writer::create(source.port(), &families)?;
     let tool = Tool::new(context, &source, target);
-    let traffic = Traffic::new(source.port());
-    let written = thread::scope(|scope| {
-        let writer = scope.spawn(|| traffic.write(&families));
-        let moved = move_in(&tool, &traffic, (&mut source, target), method)
-            .and_then(|()| move_back(&tool, &traffic, (&source, target)));
-        traffic.stop();
-        let written = writer.join().map_err(|_| Failure::new("the writer panicked"))?;
-        match (moved, written) {
-            (Err(failure), Err(cause)) => {
-                Err(Failure::new(format!("{failure}; the writer: {cause}")))
-            }
-            (moved, written) => moved.and(written),
-        }
-    })?;
+    let mut traffic = Traffic::start(source.port(), &families);
+    let moved = move_in(&tool, &mut traffic, &mut source, target, method)
+        .and_then(|()| move_back(&tool, &mut traffic, &source, target));
+    let written = match (moved, traffic.finish()) {
+        (Err(failure), Err(cause)) => Err(Failure::new(format!("{failure}; the writer: {cause}"))),
+        (moved, written) => moved.and(written),
+    }?;
     let mut repeated = Writer::create(reference.port, &families)?;
     repeated.write_until(written)?;
     let expected = Contents::read(reference.port, &families)?;
@@ -103,8 +95,9 @@ fn there_and_back(context: &CaseContext, mut source: Side, target: &Side, method
 
 fn move_in(
     tool: &Tool,
-    traffic: &Traffic,
-    (source, target): (&mut Side, &Side),
+    traffic: &mut Traffic,
+    source: &mut Side,
+    target: &Side,
     method: &str,
 ) -> Outcome {
     traffic.await_writes()?;
@@ -148,7 +141,7 @@ fn move_in(
     tool.run("copy", &[])?.require_error("the cutover is complete")
 }
 
-fn move_back(tool: &Tool, traffic: &Traffic, (source, target): (&Side, &Side)) -> Outcome {
+fn move_back(tool: &Tool, traffic: &mut Traffic, source: &Side, target: &Side) -> Outcome {
     let mut rollback = tool.start("rollback", &["--max-load", "1"])?;
     rollback.await_event("copying")?;
     rollback.kill();
@@ -160,7 +153,7 @@ fn move_back(tool: &Tool, traffic: &Traffic, (source, target): (&Side, &Side)) -
 }
 
 /// Waits for a cutover to `next`, and moves the writer there. The writer stops in between only if the tool requests that.
-fn cut_over(mut run: Run, traffic: &Traffic, next: &Side) -> Outcome {
+fn cut_over(mut run: Run, traffic: &mut Traffic, next: &Side) -> Outcome {
     let must_stop = wait::closely("the cutover", LIMIT_MS, || {
         let must_stop = run.events().ok()?.iter().any(|event| event["event"] == "stop_writers");
         (must_stop || run.has_ended()).then_some(must_stop)

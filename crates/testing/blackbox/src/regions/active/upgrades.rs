@@ -6,12 +6,9 @@ use super::deployment::{LIMIT_MS, Regions, expect, send_all};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::{Node, REPLY_MS};
 use harness::program::Program;
-use harness::wait;
 use harness::wire::{ValueExt, Wire};
+use harness::writer::{self, Attempt, Pace, Writer};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::thread;
-use std::time::Duration;
 
 /// The confirmed writes, the unconfirmed writes of each region, a query, and its result after the upgrade.
 const MERGES: &[[&str; 5]] = &[
@@ -123,21 +120,11 @@ pub(super) fn files(program: &Program, previous: Option<&Program>) -> Outcome {
 /// Restarts one region after the other with `program`, while a client writes to each.
 pub(super) fn rolling(program: &Program, previous: Option<&Program>) -> Outcome {
     with_each_pair(previous, "active-upgrade-rolling", |pair| {
-        let is_done = AtomicBool::new(false);
-        let counts = [0, 0].map(AtomicU64::new);
-        let acknowledged = thread::scope(|scope| {
-            let writers = [0, 1].map(|region| {
-                let port = pair.primary(region).port;
-                let count = &counts[region];
-                let is_done = &is_done;
-                scope.spawn(move || write_until(is_done, port, count))
-            });
-            let upgraded = upgrade_in_turn(pair, program, &counts);
-            is_done.store(true, SeqCst);
-            upgraded?;
-            let names = writers.into_iter().map(thread::ScopedJoinHandle::join);
-            names.collect::<Result<Vec<_>, _>>().map_err(|_| Failure::new("a writer panicked"))
-        })?;
+        let writers: Vec<_> =
+            (0..2).map(|region| start_writer(pair.primary(region).port)).collect();
+        upgrade_in_turn(pair, program, &writers)?;
+        let writes = writer::stop_all(writers)?;
+        let acknowledged: Vec<_> = writes.into_iter().map(|writes| writes.state).collect();
         pair.wait_until_confirmed()?;
         check_writes(pair.primary(0), &acknowledged)
     })
@@ -157,15 +144,12 @@ fn with_each_pair(
         .during(|| "with snapshots".to_owned())
 }
 
-fn upgrade_in_turn(pair: &mut Regions, program: &Program, counts: &[AtomicU64; 2]) -> Outcome {
-    let wait_for_writes = || {
-        counts.iter().try_for_each(|count| {
-            let goal = count.load(SeqCst) + STAGE_WRITES;
-            wait::until("a region to accept writes", LIMIT_MS, || {
-                (count.load(SeqCst) >= goal).then_some(())
-            })
-        })
-    };
+fn upgrade_in_turn(
+    pair: &mut Regions,
+    program: &Program,
+    writers: &[Writer<Vec<String>>],
+) -> Outcome {
+    let wait_for_writes = || writer::await_all(writers, STAGE_WRITES, LIMIT_MS);
     for node in pair.regions.iter_mut().flat_map(|region| &mut region.nodes) {
         wait_for_writes()?;
         let mut wire = node.wire()?;
@@ -177,22 +161,23 @@ fn upgrade_in_turn(pair: &mut Regions, program: &Program, counts: &[AtomicU64; 2
     wait_for_writes()
 }
 
-/// Writes to the server at `port` through its restart. Returns the names of the acknowledged writes, in order.
-fn write_until(is_done: &AtomicBool, port: u16, count: &AtomicU64) -> Vec<String> {
-    let mut acknowledged = Vec::<String>::new();
+/// Writes to the server at `port` through its restart. The state is the names of the acknowledged writes, in order.
+fn start_writer(port: u16) -> Writer<Vec<String>> {
     let mut wire = None;
-    for number in (0_u64..).take_while(|_| !is_done.load(SeqCst)) {
-        wait::pause(Duration::from_millis(1));
+    // A write without a reply may have taken effect, so its name is not used again.
+    let mut number = 0_u64;
+    Writer::with_state(Vec::<String>::new(), Pace::every(1), move |acknowledged, _| {
+        number += 1;
         let name = format!("{port}:{number}");
         let last = acknowledged.last().map_or("", String::as_str);
-        wire = wire.or_else(|| Wire::open(port, REPLY_MS, None).ok());
+        wire = wire.take().or_else(|| Wire::open(port, REPLY_MS, None).ok());
         wire.take_if(|wire| wire.ok(&["EVAL", WRITE, "0", &name, last]).is_err());
-        if wire.is_some() {
-            acknowledged.push(name);
-            count.fetch_add(1, SeqCst);
+        if wire.is_none() {
+            return Ok(Attempt::Failed(format!("port {port} did not accept the write")));
         }
-    }
-    acknowledged
+        acknowledged.push(name);
+        Ok(Attempt::Acknowledged)
+    })
 }
 
 /// Checks that each acknowledged write took effect once. A write without a reply may have taken effect too.

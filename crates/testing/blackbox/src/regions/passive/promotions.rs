@@ -3,8 +3,8 @@
 //! The disaster suspends all servers of the active region and cuts their links. After the promotion they resume, must be
 //! fenced, and rejoin as the passive region.
 
+use super::keys;
 use super::site::{LIMIT_MS, Site};
-use super::writer::{Writer, Writes};
 use base::random::Random;
 use base::{Millis, clock};
 use client::member;
@@ -24,14 +24,14 @@ const DISASTER_MS_MAX: u64 = 700;
 
 pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<String> {
     let [mut active, mut passive] = Site::pair(program, dir, true)?;
-    let old = Writes::fill(&active.ports(), "old", OLD_KEYS)?;
+    let old = keys::fill(&active.ports(), "old", OLD_KEYS)?;
     let mut random = Random::from_seed(1);
     let mut oldest_lost = 0;
     let mut slowest = 0;
     for round in 0..rounds {
         passive.catch_up_with(&active)?;
-        let writer = Writer::start(active.ports(), &format!("w{round}"));
-        writer.await_writes()?;
+        let writer = keys::start(active.ports(), &format!("w{round}"));
+        keys::await_writes(&writer)?;
         let target = migrate(&active, &mut random)?;
         // The standby primary of the target falls behind that of the source.
         active.proxies[target].freeze(round % 2 == 0);
@@ -46,11 +46,11 @@ pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<Strin
         wait::until("a failover", LIMIT_MS, || (passive.primaries().len() == 3).then_some(()))?;
         let began = clock::monotonic();
         passive.run(&["promote", &passive.local()])?;
-        Writes::fill(&passive.ports(), &format!("new{round}"), 20)?;
+        keys::fill(&passive.ports(), &format!("new{round}"), 20)?;
         slowest = slowest.max(clock::monotonic().since(began).0);
-        let lost = old.missing(&passive.ports())?.len();
+        let lost = keys::missing(&old, &passive.ports())?.len();
         ensure(lost == 0, || format!("round {round} has lost {lost} old keys"))?;
-        let first_lost: Option<Millis> = writes.missing(&passive.ports())?.first().copied();
+        let first_lost: Option<Millis> = keys::missing(&writes, &passive.ports())?.first().copied();
         oldest_lost = oldest_lost.max(first_lost.map_or(0, |at| disaster.since(at).0));
         crashed.map(|index| passive.nodes[index].start()).transpose()?;
         rejoin(&mut active, &passive)?;

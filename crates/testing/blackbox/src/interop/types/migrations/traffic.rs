@@ -1,96 +1,93 @@
 //! A client that writes continuously, and repeats a command that a read-only side has rejected.
+//!
+//! Each command is one write of the [`Writer`], so the client can move to another server in the middle of a round.
 
 use super::super::families::{Family, TAGS};
 use super::super::writer::{Router, expand};
 use super::LIMIT_MS;
 use harness::failure::Outcome;
-use harness::wait;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering::SeqCst};
-use std::time::Duration;
+use harness::writer::{Attempt, Pace, Writer};
 
-/// The pause before each command, which limits the amount of data.
-const PACE: Duration = Duration::from_millis(1);
-/// The port while the client must not write.
-const HELD: u16 = 0;
+/// The pause after each command, which limits the amount of data.
+const PACE: Pace = Pace::every(1);
 
 pub struct Traffic {
-    /// The port that the client is to use, and the one that it uses.
-    wanted_port: AtomicU16,
-    port: AtomicU16,
-    /// The number of complete rounds of writes.
-    written: AtomicU64,
-    is_stopped: AtomicBool,
+    round: Round,
+    port: u16,
+    /// The number of commands that earlier writers have completed.
+    completed: u64,
+    writer: Option<Writer>,
+}
+
+/// The commands of one round of writes, each with its hash tag.
+#[derive(Clone)]
+struct Round(Vec<(&'static str, &'static str)>);
+
+impl Round {
+    fn len(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    /// Sends the command at `position` in the sequence of all rounds.
+    fn send(&self, router: &mut Router, position: u64) -> Outcome {
+        let (line, tag) = self.0[usize::try_from(position % self.len())?];
+        router.send(&[expand(line, tag, position / self.len() + 1)]).map(drop)
+    }
 }
 
 impl Traffic {
-    pub fn new(port: u16) -> Traffic {
-        Traffic {
-            wanted_port: port.into(),
-            port: port.into(),
-            written: 0.into(),
-            is_stopped: false.into(),
-        }
-    }
-
-    /// Writes until it is stopped, and returns the number of rounds.
-    pub fn write(&self, families: &[&Family]) -> Outcome<u64> {
-        let result = self.write_rounds(families);
-        self.stop();
-        result.map(|()| self.written.load(SeqCst))
-    }
-
-    fn write_rounds(&self, families: &[&Family]) -> Outcome {
-        let mut router = Router::new(self.port.load(SeqCst));
-        while !self.is_stopped.load(SeqCst) {
-            let number = self.written.load(SeqCst) + 1;
-            for tag in TAGS {
-                for line in families.iter().flat_map(|family| family.write) {
-                    self.send(&mut router, &[expand(line, tag, number)])?;
-                }
-            }
-            self.written.store(number, SeqCst);
-        }
-        Ok(())
-    }
-
-    fn send(&self, router: &mut Router, command: &[Vec<String>]) -> Outcome {
-        loop {
-            wait::pause(PACE);
-            let port = self.wanted_port.load(SeqCst);
-            let may_retry = !self.is_stopped.load(SeqCst);
-            if self.port.swap(port, SeqCst) != port {
-                *router = Router::new(port);
-            }
-            if port == HELD && may_retry {
-                continue;
-            }
-            match router.send(command) {
-                Err(failure) if failure.to_string().contains("NOREPLICAS") && may_retry => {}
-                result => return result.map(drop),
-            }
-        }
+    pub fn start(port: u16, families: &[&Family]) -> Traffic {
+        let lines = || families.iter().flat_map(|family| family.write);
+        let commands = TAGS.into_iter().flat_map(|tag| lines().map(move |line| (*line, tag)));
+        let round = Round(commands.collect());
+        let mut traffic = Traffic { round, port, completed: 0, writer: None };
+        traffic.resume();
+        traffic
     }
 
     /// Runs `change` while no command is in flight, and then writes to the port that it returns.
-    pub fn hold(&self, change: impl FnOnce() -> Outcome<u16>) -> Outcome {
-        self.wanted_port.store(HELD, SeqCst);
-        self.await_writer("the writer to stop", || self.port.load(SeqCst) == HELD)?;
-        self.wanted_port.store(change()?, SeqCst);
+    pub fn hold(&mut self, change: impl FnOnce() -> Outcome<u16>) -> Outcome {
+        self.suspend()?;
+        self.port = change()?;
+        self.resume();
         self.await_writes()
     }
 
     /// Waits for a complete round of writes.
     pub fn await_writes(&self) -> Outcome {
-        let end = self.written.load(SeqCst) + 2;
-        self.await_writer("acknowledged writes", || self.written.load(SeqCst) >= end)
+        let commands = 2 * self.round.len();
+        self.writer.iter().try_for_each(|writer| writer.await_writes(commands, LIMIT_MS))
     }
 
-    /// Waits for `is_done`, or for a failure of the writer, which it reports itself.
-    fn await_writer(&self, what: &str, is_done: impl Fn() -> bool) -> Outcome {
-        wait::until(what, LIMIT_MS, || (is_done() || self.is_stopped.load(SeqCst)).then_some(()))
+    /// Completes the current round, because the reference repeats only complete ones. Returns the number of rounds.
+    pub fn finish(mut self) -> Outcome<u64> {
+        self.suspend()?;
+        let rounds = self.completed.div_ceil(self.round.len());
+        let mut router = Router::new(self.port);
+        for position in self.completed..rounds * self.round.len() {
+            self.round.send(&mut router, position)?;
+        }
+        Ok(rounds)
     }
 
-    pub fn stop(&self) {
-        self.is_stopped.store(true, SeqCst);
+    fn resume(&mut self) {
+        let round = self.round.clone();
+        let first = self.completed;
+        let mut router = Router::new(self.port);
+        self.writer = Some(Writer::start(PACE, move |acknowledged| {
+            match round.send(&mut router, first + acknowledged) {
+                Err(failure) if failure.to_string().contains("NOREPLICAS") => {
+                    Ok(Attempt::Failed(failure.to_string()))
+                }
+                result => result.map(|()| Attempt::Acknowledged),
+            }
+        }));
+    }
+
+    fn suspend(&mut self) -> Outcome {
+        if let Some(writer) = self.writer.take() {
+            self.completed += writer.stop()?.acknowledged();
+        }
+        Ok(())
     }
 }
