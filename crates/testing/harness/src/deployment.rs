@@ -3,21 +3,24 @@
 //! A server and the sentinel with the same index form one node and receive the same signals, so that both products face
 //! the same faults.
 
+mod link;
 mod options;
 mod supervisor;
 
-pub use options::{Mode, NODE_TIMEOUT_MS, Options, cluster_settings};
+pub use link::Link;
+pub use options::{Mode, NODE_TIMEOUT_MS, Options, active_active_settings, cluster_settings};
 pub use supervisor::pid_of;
 
 use crate::certificates;
-use crate::failure::{During, Outcome, ensure};
-use crate::node::{Node, REPLY_MS};
+use crate::failure::{During, Failure, Outcome, ensure};
+use crate::node::{Node, REPLY_MS, START_MS};
 use crate::process::{self, Process};
 use crate::program::{Kind, Program};
 use crate::topology::Topology;
 use crate::wait::retry;
 use crate::wire::{ValueExt, Wire};
 use rustix::process::Signal;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -176,8 +179,7 @@ impl Deployment {
 
     /// Returns the `host:port` of every sentinel, separated by commas.
     pub fn sentinels(&self) -> String {
-        let addresses = self.topology.sentinels.iter().map(|port| format!("127.0.0.1:{port}"));
-        addresses.collect::<Vec<_>>().join(",")
+        addresses(self.topology.sentinels.iter().copied())
     }
 
     /// Returns the passwords of the servers and of the sentinels.
@@ -223,6 +225,58 @@ impl Deployment {
         Ok(self.topology.agree().during(|| self.log_hint())? - self.port)
     }
 
+    /// Returns the port of the only server of `shard` that reports itself as the primary.
+    ///
+    /// # Errors
+    /// Returns an error if the shard has no primary, or several.
+    pub fn primary(&self, shard: usize) -> Outcome<u16> {
+        let is_primary = |port: &u16| {
+            let role = self.topology.query(*port, &["ROLE"]);
+            role.is_ok_and(|role| role.items().first().is_some_and(|name| name.text() == "master"))
+        };
+        let ports: Vec<_> =
+            self.topology.shards[shard].iter().copied().filter(is_primary).collect();
+        match ports[..] {
+            [port] => Ok(port),
+            _ => Err(Failure::new(format!("shard {shard} has the primaries {ports:?}"))),
+        }
+    }
+
+    /// Returns the port of each shard's primary.
+    ///
+    /// # Errors
+    /// See [`Deployment::primary`].
+    pub fn primaries(&self) -> Outcome<Vec<u16>> {
+        (0..self.topology.shards.len()).map(|shard| self.primary(shard)).collect()
+    }
+
+    /// Returns a number in the INFO of the server at `port`.
+    ///
+    /// # Errors
+    /// Returns an error if the server does not reply, or does not report the number.
+    pub fn statistic(&self, port: u16, section: &str, name: &str) -> Outcome<u64> {
+        let text = self.topology.connect(port, START_MS)?.info(section, name)?;
+        ensure(!text.is_empty(), || format!("port {port} does not report {name}"))?;
+        Ok(text.parse()?)
+    }
+
+    /// Returns the server at `port`.
+    pub fn node_at(&mut self, port: u16) -> &mut Node {
+        &mut self.nodes[usize::from(port - self.port)]
+    }
+
+    /// Kills the primary at `port`, waits until its shard has a new one, and starts the server again.
+    ///
+    /// # Errors
+    /// Returns an error if no replica is promoted in time, or the server fails to start.
+    pub fn crash_primary(&mut self, port: u16) -> Outcome {
+        let shard = self.topology.shards.iter().position(|shard| shard.contains(&port));
+        let shard = shard.ok_or_else(|| Failure::new(format!("no server has port {port}")))?;
+        self.node_at(port).kill();
+        retry("a new primary", || self.primary(shard))?;
+        self.node_at(port).start()
+    }
+
     /// Waits until the second node's sentinel reports a promoted server other than the first, and returns its port.
     ///
     /// # Errors
@@ -241,7 +295,7 @@ impl Deployment {
 
     /// Sends a signal such as SIGSTOP or SIGCONT to the processes of a node that `redoubt up` does not run.
     pub fn signal(&mut self, node: u16, signal: Signal) {
-        self.members(node).filter_map(Node::process).for_each(|process| process.signal(signal));
+        self.members(node).for_each(|member| member.signal(signal));
     }
 
     /// Kills the server and the sentinel of a node with SIGKILL.
@@ -301,4 +355,19 @@ impl Drop for Deployment {
             (0..NODES).for_each(|node| drop(self.kill(node)));
         }
     }
+}
+
+/// Returns the `host:port` of each of `ports` on loopback, separated by commas.
+pub fn addresses(ports: impl IntoIterator<Item = u16>) -> String {
+    ports.into_iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
+}
+
+/// Checks that `servers` have the same data.
+///
+/// # Errors
+/// Returns an error if a server does not reply, or the digests differ.
+pub fn check_digests<'a>(servers: impl IntoIterator<Item = &'a Node>) -> Outcome {
+    let digests = servers.into_iter().map(|server| server.query(&["DEBUG", "DIGEST"]));
+    let digests = digests.collect::<Outcome<BTreeSet<_>>>()?;
+    ensure(digests.len() == 1, || format!("the digests are {digests:?}"))
 }

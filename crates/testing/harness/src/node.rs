@@ -7,6 +7,7 @@ use crate::program::Program;
 use crate::wait;
 use crate::wire::{ValueExt, Wire};
 use client::tls::Connector;
+use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -174,6 +175,13 @@ impl Node {
     /// Returns the node's process, unless it was killed.
     pub fn process(&mut self) -> Option<&mut Process> {
         self.process.as_mut()
+    }
+
+    /// Sends `signal` if the node is running.
+    pub fn signal(&mut self, signal: Signal) {
+        if let Some(process) = &mut self.process {
+            process.signal(signal);
+        }
     }
 
     /// Kills the node with SIGKILL.

@@ -1,7 +1,7 @@
 //! What must hold after every step, once the clients have paused.
 
 use super::combination::Feature;
-use super::system::{APPLICATION, FORMER, INDEX, System, primaries, primary, statistic};
+use super::system::{APPLICATION, FORMER, INDEX, System};
 use super::workload::{COLORS, ITEMS, MARKER, Workload, color, counter, key, log_in};
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -33,7 +33,7 @@ pub(super) fn all(system: &mut System, workload: &Workload) -> Outcome {
         let mut searched =
             system.regions.iter().filter(|_| system.combination.has(Feature::Search));
         searched.try_for_each(|region| {
-            let ports = primaries(region)?;
+            let ports = region.primaries()?;
             region
                 .topology
                 .ports()
@@ -41,7 +41,7 @@ pub(super) fn all(system: &mut System, workload: &Workload) -> Outcome {
         })
     })?;
     for region in &system.regions {
-        acknowledged_writes(&region.topology, &primaries(region)?, workload)?;
+        acknowledged_writes(&region.topology, &region.primaries()?, workload)?;
         region
             .topology
             .ports()
@@ -54,7 +54,7 @@ pub(super) fn all(system: &mut System, workload: &Workload) -> Outcome {
 pub(super) fn digests(region: &Deployment) -> Outcome<Digests> {
     let mut all = Digests::new();
     for (shard, ports) in region.topology.shards.iter().enumerate() {
-        let primary = primary(region, shard)?;
+        let primary = region.primary(shard)?;
         let expected = digests_of(&region.topology, primary)?;
         for port in ports.iter().filter(|port| **port != primary) {
             compare(&expected, &digests_of(&region.topology, *port)?)
@@ -207,7 +207,7 @@ fn access(topology: &Topology, port: u16, has_revoked: bool) -> Outcome {
 pub(super) fn features_are_in_use(system: &System) -> Outcome {
     for region in system.regions.iter().filter(|_| system.combination.has(Feature::Tiering)) {
         for port in region.topology.ports() {
-            ensure(statistic(region, port, "tier", "tier_keys")? > 0, || {
+            ensure(region.statistic(port, "tier", "tier_keys")? > 0, || {
                 format!("port {port} has no values on disk")
             })?;
         }

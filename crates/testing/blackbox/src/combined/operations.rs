@@ -1,7 +1,7 @@
 //! What happens to the servers while clients write: an upgrade, failures and maintenance.
 
 use super::combination::Feature;
-use super::system::{FORMER, System, primaries, primary, statistic};
+use super::system::{FORMER, System};
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::Node;
@@ -19,7 +19,7 @@ const MIGRATED_SLOTS: &str = "2000";
 pub(super) fn upgrade(system: &mut System, program: &Program) -> Outcome {
     for region in system.regions.iter_mut().rev() {
         for shard in 0..region.topology.shards.len() {
-            let old = retry("a primary", || primary(region, shard))?;
+            let old = retry("a primary", || region.primary(shard))?;
             for port in
                 region.topology.shards[shard].clone().into_iter().filter(|port| *port != old)
             {
@@ -57,10 +57,8 @@ pub(super) fn change_users(system: &mut System) -> Outcome {
 /// Kills one primary in each region, and starts it again once it has been replaced.
 pub(super) fn kill_primaries(system: &mut System) -> Outcome {
     for region in &mut system.regions {
-        let old = primary(region, 0)?;
-        node(region, old).kill();
-        retry("a new primary", || primary(region, 0))?;
-        start(region, old)?;
+        region.crash_primary(region.primary(0)?)?;
+        watch_closely(region)?;
         region.ready()?;
     }
     Ok(())
@@ -79,17 +77,17 @@ pub(super) fn swap_regions(system: &mut System) -> Outcome {
 /// All rounds involve the same servers. Once these have started the threads of each role, any growth is a leak.
 pub(super) fn maintain(system: &mut System, round: usize) -> Outcome {
     for region in &system.regions {
-        switch_over(region, 0, primary(region, 0)?)?;
+        switch_over(region, 0, region.primary(0)?)?;
         region.ready()?;
     }
     for region in system.writable().iter().filter(|region| region.topology.is_cluster) {
         if system.combination.has(Feature::Active) {
-            await_zero(region, primary(region, 0)?, "region", "region_catching_up")?;
+            await_zero(region, region.primary(0)?, "region", "region_catching_up")?;
         }
         // Slots move back and forth, so that the shards retain their sizes.
         let id = |shard| {
             Ok::<_, Failure>(
-                region.topology.query(primary(region, shard)?, &["CLUSTER", "MYID"])?.text(),
+                region.topology.query(region.primary(shard)?, &["CLUSTER", "MYID"])?.text(),
             )
         };
         let source = id(round % 2)?;
@@ -109,7 +107,7 @@ pub(super) fn maintain(system: &mut System, round: usize) -> Outcome {
         )?;
     }
     system.regions.iter().try_for_each(|region| {
-        primaries(region)?.into_iter().try_for_each(|port| save(region, port))
+        region.primaries()?.into_iter().try_for_each(|port| save(region, port))
     })
 }
 
@@ -146,16 +144,14 @@ fn save(region: &Deployment, port: u16) -> Outcome {
 /// Waits until a field of INFO is 0.
 fn await_zero(region: &Deployment, port: u16, section: &str, field: &str) -> Outcome {
     retry(field, || {
-        ensure(statistic(region, port, section, field)? == 0, || {
-            format!("it is set on port {port}")
-        })
+        ensure(region.statistic(port, section, field)? == 0, || format!("it is set on port {port}"))
     })
 }
 
 /// Replaces the primary `old` of a shard with one of its replicas.
 fn switch_over(region: &Deployment, shard: usize, old: u16) -> Outcome {
     let topology = &region.topology;
-    let is_replaced = || primary(region, shard).ok().filter(|new| *new != old);
+    let is_replaced = || region.primary(shard).ok().filter(|new| *new != old);
     retry("a switchover", || {
         match topology.shards[shard].iter().find(|port| **port != old) {
             Some(replica) if topology.is_cluster => {
@@ -170,18 +166,14 @@ fn switch_over(region: &Deployment, shard: usize, old: u16) -> Outcome {
 }
 
 fn restart_with(region: &mut Deployment, port: u16, program: &Program) -> Outcome {
-    let node = node(region, port);
+    let node = region.node_at(port);
     let status =
         node.process().map(Process::terminate).transpose().during(|| format!("port {port}"))?;
     ensure(status.is_some_and(|status| status.success()), || {
         format!("port {port} has exited with {status:?}")
     })?;
     node.set_program(program);
-    start(region, port)
-}
-
-fn start(region: &mut Deployment, port: u16) -> Outcome {
-    node(region, port).start()?;
+    node.start()?;
     watch_closely(region)
 }
 
@@ -195,8 +187,4 @@ fn watch_closely(region: &Deployment) -> Outcome {
 
 fn on_all_servers(region: &Deployment, command: &[&str]) -> Outcome {
     region.topology.ports().try_for_each(|port| region.topology.query(port, command).map(drop))
-}
-
-fn node(region: &mut Deployment, port: u16) -> &mut Node {
-    &mut region.nodes[usize::from(port - region.port)]
 }

@@ -2,7 +2,7 @@
 
 use super::combination::Feature;
 use super::operations;
-use super::system::{System, statistic};
+use super::system::System;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::{run, wait};
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ impl Usage {
                 let port = region.nodes[index].port;
                 operations::rewrite_aof(region, port)?;
                 let tier_bytes =
-                    if has_tier { statistic(region, port, "tier", "tier_disk_bytes")? } else { 0 };
+                    if has_tier { region.statistic(port, "tier", "tier_disk_bytes")? } else { 0 };
                 let node = &mut region.nodes[index];
                 let id =
                     node.process().ok_or_else(|| Failure::new("a server is not running"))?.id();

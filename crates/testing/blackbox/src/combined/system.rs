@@ -1,12 +1,10 @@
 //! Starts the regions of a combination, and runs Redoubt's tools against them.
 
 use super::combination::{Combination, Feature};
-use harness::deployment::{Deployment, Mode, Options};
-use harness::failure::{Failure, Outcome, ensure};
-use harness::node::START_MS;
+use harness::deployment::{Deployment, Mode, Options, active_active_settings};
+use harness::failure::Outcome;
 use harness::program::Program;
 use harness::wait::retry;
-use harness::wire::ValueExt;
 use harness::{certificates, run};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -93,9 +91,7 @@ impl System {
         if has(Feature::Active) {
             let other = 1 - region;
             let servers = (ports[other]..).take(shards.concat().len());
-            let addresses: Vec<_> = servers.map(|port| format!("127.0.0.1:{port}")).collect();
-            settings.push(format!("region-name region-{region}"));
-            settings.push(format!("region-peers region-{other}={}", addresses.join(",")));
+            settings.extend(active_active_settings(region, &[(other, servers.collect())]));
         }
         Options {
             mode,
@@ -150,7 +146,7 @@ impl System {
     pub(super) fn write(&self, command: &[&str]) -> Outcome {
         self.writable().iter().try_for_each(|region| {
             retry(&command[..2].join(" "), || {
-                region.topology.query(primary(region, 0)?, command).map(drop)
+                region.topology.query(region.primary(0)?, command).map(drop)
             })
         })
     }
@@ -181,28 +177,4 @@ impl System {
     pub(super) fn run_tool(&self, arguments: &[&str]) -> Outcome {
         run::output(&mut self.tool(arguments)).map(drop)
     }
-}
-
-/// Returns the port of the only server of a shard that reports itself as the primary.
-pub(super) fn primary(region: &Deployment, shard: usize) -> Outcome<u16> {
-    let is_primary = |port: &u16| {
-        let role = region.topology.query(*port, &["ROLE"]);
-        role.is_ok_and(|role| role.items().first().is_some_and(|name| name.text() == "master"))
-    };
-    match region.topology.shards[shard].iter().copied().filter(is_primary).collect::<Vec<_>>()[..] {
-        [port] => Ok(port),
-        ref ports => Err(Failure::new(format!("shard {shard} has the primaries {ports:?}"))),
-    }
-}
-
-/// Returns the ports of the primaries of all shards.
-pub(super) fn primaries(region: &Deployment) -> Outcome<Vec<u16>> {
-    (0..region.topology.shards.len()).map(|shard| primary(region, shard)).collect()
-}
-
-/// Returns a number in the INFO of a server.
-pub(super) fn statistic(region: &Deployment, port: u16, section: &str, name: &str) -> Outcome<u64> {
-    let text = region.topology.connect(port, START_MS)?.info(section, name)?;
-    ensure(!text.is_empty(), || format!("port {port} does not report {name}"))?;
-    Ok(text.parse()?)
 }

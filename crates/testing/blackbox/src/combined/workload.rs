@@ -5,7 +5,7 @@
 //! acknowledged once `WAIT` has confirmed it for all replicas of its shard.
 
 use super::combination::Feature;
-use super::system::{APPLICATION, System, primary, statistic};
+use super::system::{APPLICATION, System};
 use base::random::Random;
 use harness::deployment::Deployment;
 use harness::failure::{During, Failure, Outcome, ensure};
@@ -135,8 +135,9 @@ impl Workload {
     /// Writes until every shard evicts keys.
     pub(super) fn fill(&mut self, system: &System) -> Outcome {
         let evicts = |region: &Deployment, shard| {
-            let keys = primary(region, shard)
-                .and_then(|port| statistic(region, port, "stats", "evicted_keys"));
+            let keys = region
+                .primary(shard)
+                .and_then(|port| region.statistic(port, "stats", "evicted_keys"));
             keys.is_ok_and(|keys| keys > 0)
         };
         // With active-active regions, the evictions of one region also free the memory of the other.

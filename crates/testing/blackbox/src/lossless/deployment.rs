@@ -3,7 +3,7 @@
 //! Each server has its own loopback address, which its peers and the clients use, so that a firewall can partition
 //! them. The task itself connects through 127.0.0.1, which is never partitioned.
 
-use harness::deployment::{Deployment, Mode, Options};
+use harness::deployment::{Deployment, Mode, Options, check_digests};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::program::Program;
 use harness::shards::SHARDS;
@@ -11,7 +11,6 @@ use harness::topology::Topology;
 use harness::wait::{self, retry};
 use harness::wire::{ValueExt, Wire};
 use rustix::process::Signal;
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -164,10 +163,7 @@ impl Testbed {
     /// Sends a signal to servers.
     pub fn signal(&mut self, victims: &[usize], signal: Signal) {
         for &server in victims {
-            self.deployment.nodes[server]
-                .process()
-                .into_iter()
-                .for_each(|process| process.signal(signal));
+            self.deployment.nodes[server].signal(signal);
         }
     }
 
@@ -255,11 +251,7 @@ impl Testbed {
         for shard in 0..servers.shards() {
             servers.healthy(shard)?;
             retry(&format!("shard {shard} to converge"), || {
-                let digest =
-                    |server: usize| self.deployment.nodes[server].query(&["DEBUG", "DIGEST"]);
-                let digests =
-                    servers.members(shard).map(digest).collect::<Outcome<BTreeSet<_>>>()?;
-                ensure(digests.len() == 1, || format!("the digests are {digests:?}"))
+                check_digests(&self.deployment.nodes[servers.members(shard)])
             })?;
         }
         self.check_processes()

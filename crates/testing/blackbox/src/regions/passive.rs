@@ -70,12 +70,18 @@ fn failovers(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<String>
     keys::await_writes(&writer)?;
     let old = passive.primaries()[0];
     if is_cluster {
-        let port = passive.nodes[old].port.to_string();
-        let replica =
-            passive.nodes.iter().find(|one| one.info("replication", "master_port") == port);
+        let port = passive.deployment.nodes[old].port.to_string();
+        let replica = passive
+            .deployment
+            .nodes
+            .iter()
+            .find(|one| one.info("replication", "master_port") == port);
         replica.map(|replica| replica.query(&["CLUSTER", "FAILOVER"])).transpose()?;
     } else {
-        passive.sentinel(old)?.ok(&["SENTINEL", "FAILOVER", "mymaster"])?;
+        passive
+            .deployment
+            .sentinel(u16::try_from(old)?)?
+            .ok(&["SENTINEL", "FAILOVER", "mymaster"])?;
     }
     wait::until("a switchover", LIMIT_MS, || (!passive.primaries().contains(&old)).then_some(()))?;
     passive.await_health()?;

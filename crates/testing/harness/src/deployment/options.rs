@@ -1,5 +1,6 @@
 //! The configuration of a deployment, and the settings of its servers and sentinels that follow from it.
 
+use super::addresses;
 use crate::certificates;
 use crate::failure::Outcome;
 use crate::program::Program;
@@ -81,6 +82,16 @@ pub fn cluster_settings(bus: u16) -> [String; 3] {
         format!("cluster-node-timeout {NODE_TIMEOUT_MS}"),
         format!("cluster-port {bus}"),
     ]
+}
+
+/// Returns the settings of the active-active region with the number `region`. Each of its `peers` is the number of
+/// another region, and the ports at which its servers are reached.
+pub fn active_active_settings(region: usize, peers: &[(usize, Vec<u16>)]) -> [String; 2] {
+    let peers: Vec<_> = peers
+        .iter()
+        .map(|(other, ports)| format!("r{other}={}", addresses(ports.clone())))
+        .collect();
+    [format!("region-name r{region}"), format!("region-peers {}", peers.join(" "))]
 }
 
 impl Options {

@@ -32,13 +32,13 @@ pub(super) fn sessions(program: &Program, scale_percent: u64) -> Outcome {
     let mut regions = Regions::named(program, "active-absence", 3, &["appendonly yes"])?;
     for region in 0..3 {
         cgroups.push(Cgroup::with_memory_limit(&format!("active-absence-{region}"), LIMIT_BYTES)?);
-        let node = &mut regions.regions[region].nodes[0];
+        let node = &mut regions.regions[region].group.nodes[0];
         node.kill();
         node.set_program(&program.under(cgroups[region].wrapper()));
         node.start()?;
     }
     regions.heal()?;
-    regions.regions[2].nodes[0].kill();
+    regions.regions[2].group.nodes[0].kill();
     let peaks = run_load(&regions, &cgroups[..2], DURATION_MS * scale_percent / 100)?;
     let backlog = regions.primary(0).info("region", "region_backlog_disk_bytes");
     let [first, second, last] = peaks.map(|bytes| bytes >> 20);
@@ -48,7 +48,7 @@ pub(super) fn sessions(program: &Program, scale_percent: u64) -> Outcome {
     ensure(peaks[2] * 100 <= peaks[1] * (100 + GROWTH_PERCENT_MAX), || {
         "the memory still grows".to_owned()
     })?;
-    regions.regions[2].nodes[0].start()?;
+    regions.regions[2].group.nodes[0].start()?;
     let began = clock::monotonic();
     // The digests can be equal only once no session is about to expire.
     wait::until("the sessions to expire", 5 * LIMIT_MS, || {

@@ -1,17 +1,14 @@
 //! Regions of real servers, with a proxy on every path between two of them.
 
 use base::clock;
-use harness::deployment::{Deployment, Mode, Options};
+use harness::deployment::{Deployment, Link, Mode, Options, active_active_settings, check_digests};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
-use harness::proxy::Proxy;
 use harness::topology::Topology;
 use harness::wire::{ValueExt, Wire};
 use harness::{wait, workspace};
 
-/// The latency in each direction.
-const LATENCY_MS: u64 = 40;
 /// The time after which regions that have not converged count as diverged.
 pub(super) const LIMIT_MS: u64 = 120_000;
 const GROUP: &str = "mymaster";
@@ -19,16 +16,18 @@ const GROUP: &str = "mymaster";
 const NO_FAILOVER_MS: u64 = 600_000;
 
 pub(super) struct Region {
-    pub(super) nodes: Vec<Node>,
+    pub(super) group: Deployment,
     pub(super) primary: usize,
-    sentinel: Option<Node>,
 }
 
 impl Region {
     /// Kills the primary, waits until Sentinel has promoted the replica, and restarts the old primary as a replica.
     pub(super) fn fail_over(&mut self) -> Outcome {
-        let sentinel =
-            self.sentinel.as_ref().ok_or_else(|| Failure::new("the region has no sentinel"))?;
+        let sentinel = self
+            .group
+            .sentinel_nodes
+            .first()
+            .ok_or_else(|| Failure::new("the region has no sentinel"))?;
         let (old, new) = (self.primary, 1 - self.primary);
         let monitored = || {
             let group = sentinel.wire().ok()?.ok(&["SENTINEL", "MASTER", GROUP]).ok()?;
@@ -36,7 +35,7 @@ impl Region {
                 .then(|| group.field("port"))
         };
         let monitors = |index: usize| {
-            let port = self.nodes[index].port.to_string();
+            let port = self.group.nodes[index].port.to_string();
             move || monitored().filter(|found| *found == port)
         };
         let monitors_old = monitors(old);
@@ -44,20 +43,20 @@ impl Region {
         let set_timeout =
             |ms: &str| sentinel.query(&["SENTINEL", "SET", GROUP, "down-after-milliseconds", ms]);
         wait::until("Sentinel to discover the replica", LIMIT_MS, monitors_old)?;
-        self.nodes[old].kill();
+        self.group.nodes[old].kill();
         set_timeout("1000")?;
         wait::until("Sentinel to fail over", LIMIT_MS, monitors_new)?;
         set_timeout(&NO_FAILOVER_MS.to_string())?;
         self.primary = new;
-        self.nodes[old].start()?;
-        self.nodes[old].follow(self.nodes[new].port)
+        self.group.nodes[old].start()?;
+        self.group.nodes[old].follow(self.group.nodes[new].port)
     }
 }
 
 pub(super) struct Regions {
     pub(super) regions: Vec<Region>,
-    /// The proxies, each with the region that connects to it and the region behind it.
-    proxies: Vec<(usize, usize, Proxy)>,
+    /// The links, each with the region that connects over it and the region that it leads to.
+    links: Vec<(usize, usize, Link)>,
 }
 
 impl Regions {
@@ -95,18 +94,14 @@ impl Regions {
     ) -> Outcome<Regions> {
         let directory = workspace::scratch(name)?;
         let firsts = (0..count).map(|_| ports::free(size)).collect::<Result<Vec<u16>, _>>()?;
-        let mut deployment = Regions { regions: Vec::new(), proxies: Vec::new() };
+        let mut deployment = Regions { regions: Vec::new(), links: Vec::new() };
         let mut topologies = Vec::new();
         for (region, first) in firsts.iter().enumerate() {
             let mut peers = Vec::new();
             for other in (0..count).filter(|other| *other != region) {
-                let mut ports = Vec::new();
-                for port in firsts[other]..firsts[other] + size {
-                    let proxy = Proxy::with_latency(port, LATENCY_MS)?;
-                    ports.push(proxy.port);
-                    deployment.proxies.push((region, other, proxy));
-                }
-                peers.push((other, ports));
+                let link = Link::to(firsts[other]..firsts[other] + size)?;
+                peers.push((other, link.ports()));
+                deployment.links.push((region, other, link));
             }
             let options = Options {
                 mode: Mode::SeparateSentinels(vec![program.clone(); usize::from(size > 1)]),
@@ -117,12 +112,10 @@ impl Regions {
                 failover_timeout_ms: 5_000,
                 ..Options::default()
             };
-            let mut group =
+            let group =
                 Deployment::launch(program, &directory.join(format!("r{region}")), &options)?;
             topologies.extend((size > 1).then(|| group.topology.clone()));
-            let nodes = std::mem::take(&mut group.nodes);
-            let sentinel = group.sentinel_nodes.pop();
-            deployment.regions.push(Region { nodes, primary: 0, sentinel });
+            deployment.regions.push(Region { group, primary: 0 });
         }
         topologies.iter().try_for_each(Topology::form)?;
         deployment.heal()?;
@@ -130,14 +123,14 @@ impl Regions {
     }
 
     pub(super) fn primary(&self, region: usize) -> &Node {
-        &self.regions[region].nodes[self.regions[region].primary]
+        &self.regions[region].group.nodes[self.regions[region].primary]
     }
 
     /// Interrupts the paths for which `is_affected` returns true: by closing their connections, or by holding back
     /// their bytes.
     pub(super) fn partition(&self, closes: bool, is_affected: impl Fn(usize, usize) -> bool) {
-        for (_, _, proxy) in self.proxies.iter().filter(|(from, to, _)| is_affected(*from, *to)) {
-            if closes { proxy.cut(true) } else { proxy.freeze(true) }
+        for (_, _, link) in self.links.iter().filter(|(from, to, _)| is_affected(*from, *to)) {
+            if closes { link.cut(true) } else { link.freeze(true) }
         }
     }
 
@@ -152,14 +145,14 @@ impl Regions {
 
     /// Returns the bytes that have crossed all links, in both directions.
     pub(super) fn link_bytes(&self) -> u64 {
-        self.proxies.iter().map(|(_, _, proxy)| proxy.forwarded_bytes()).sum()
+        self.links.iter().map(|(_, _, link)| link.forwarded_bytes()).sum()
     }
 
     /// Ends all partitions.
     pub(super) fn reconnect(&self) {
-        for (_, _, proxy) in &self.proxies {
-            proxy.cut(false);
-            proxy.freeze(false);
+        for (_, _, link) in &self.links {
+            link.cut(false);
+            link.freeze(false);
         }
     }
 
@@ -170,10 +163,8 @@ impl Regions {
         (0..self.regions.len()).try_for_each(|region| self.confirm(region))?;
         let healed = wait::until("equal digests", LIMIT_MS, || {
             let now = clock::monotonic();
-            let nodes = self.regions.iter().flat_map(|region| &region.nodes);
-            let digests: Vec<_> =
-                nodes.map(|node| node.query(&["DEBUG", "DIGEST"]).ok()).collect::<Option<_>>()?;
-            digests.windows(2).all(|pair| pair[0] == pair[1]).then_some(now)
+            let nodes = self.regions.iter().flat_map(|region| &region.group.nodes);
+            check_digests(nodes).is_ok().then_some(now)
         })?;
         Ok(healed.since(start).0)
     }
@@ -190,13 +181,8 @@ impl Regions {
 
 /// Returns the settings that name `region` and its `peers`, followed by `more`.
 fn named(region: usize, peers: &[(usize, Vec<u16>)], more: &[&str]) -> Vec<String> {
-    let peers = peers.iter().map(|(other, ports)| {
-        let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        format!("r{other}={}", addresses.join(","))
-    });
-    let peers = format!("region-peers {}", peers.collect::<Vec<_>>().join(" "));
     let more = more.iter().map(ToString::to_string);
-    [format!("region-name r{region}"), peers].into_iter().chain(more).collect()
+    active_active_settings(region, peers).into_iter().chain(more).collect()
 }
 
 /// Checks the reply to `line`. The items of arrays are separated by spaces.

@@ -69,7 +69,7 @@ impl Run {
                 self.deployment.primary(deleter),
                 (0..BATCH).map(|key| format!("DEL doomed:{round}:{key}")),
             )?;
-            let has_replicas = self.deployment.regions[0].nodes.len() > 1;
+            let has_replicas = self.deployment.regions[0].group.nodes.len() > 1;
             match round % 3 {
                 0 => self.interrupt(),
                 1 if has_replicas => self.fail_over(victim)?,
@@ -111,11 +111,13 @@ impl Run {
         self.write(victim, true)?;
         let region = &self.deployment.regions[victim];
         let (old, new) = (region.primary, 1 - region.primary);
-        let end: u64 =
-            region.nodes[old].info("replication", "master_repl_offset").parse().unwrap_or(u64::MAX);
+        let end: u64 = region.group.nodes[old]
+            .info("replication", "master_repl_offset")
+            .parse()
+            .unwrap_or(u64::MAX);
         wait::until("the replica to have the writes", LIMIT_MS, || {
             let offset: u64 =
-                region.nodes[new].info("replication", "master_repl_offset").parse().ok()?;
+                region.group.nodes[new].info("replication", "master_repl_offset").parse().ok()?;
             (offset >= end).then_some(())
         })?;
         self.write(victim, false)?;
@@ -131,19 +133,24 @@ impl Run {
             self.deployment.confirm(victim)?;
         }
         self.write(victim, false)?;
-        self.deployment.regions[victim].nodes.iter_mut().for_each(harness::node::Node::kill);
+        self.deployment.regions[victim].group.nodes.iter_mut().for_each(harness::node::Node::kill);
         self.deployment.partition(true, |from, to| from == victim || to == victim);
         let region = &mut self.deployment.regions[victim];
         let is_empty = self.random.one_in(2);
-        for (index, node) in region.nodes.iter_mut().enumerate() {
+        for (index, node) in region.group.nodes.iter_mut().enumerate() {
             if is_empty || index != region.primary {
                 // The file exists only if the node has saved.
                 let _ = std::fs::remove_file(node.directory.join("dump.rdb"));
             }
             node.start()?;
         }
-        let port = region.nodes[region.primary].port;
-        region.nodes.iter().filter(|node| node.port != port).try_for_each(|node| node.follow(port))
+        let port = region.group.nodes[region.primary].port;
+        region
+            .group
+            .nodes
+            .iter()
+            .filter(|node| node.port != port)
+            .try_for_each(|node| node.follow(port))
     }
 
     fn write(&mut self, region: usize, is_safe: bool) -> Outcome {

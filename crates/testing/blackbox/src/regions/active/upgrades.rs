@@ -97,7 +97,7 @@ pub(super) fn files(program: &Program, previous: Option<&Program>) -> Outcome {
         pair.wait_until_confirmed()?;
         pair.partition(true, |_, _| true);
         (0..2).try_for_each(|region| write(pair, region, 1 + region))?;
-        for node in pair.regions.iter_mut().flat_map(|region| &mut region.nodes) {
+        for node in pair.regions.iter_mut().flat_map(|region| &mut region.group.nodes) {
             node.query(&["SAVE"])?;
             node.kill();
             node.set_program(program);
@@ -150,7 +150,7 @@ fn upgrade_in_turn(
     writers: &[Writer<Vec<String>>],
 ) -> Outcome {
     let wait_for_writes = || writer::await_all(writers, STAGE_WRITES, LIMIT_MS);
-    for node in pair.regions.iter_mut().flat_map(|region| &mut region.nodes) {
+    for node in pair.regions.iter_mut().flat_map(|region| &mut region.group.nodes) {
         wait_for_writes()?;
         let mut wire = node.wire()?;
         wire.send(&["SHUTDOWN", "SAVE"])?;

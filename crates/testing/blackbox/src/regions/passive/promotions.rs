@@ -34,13 +34,13 @@ pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<Strin
         keys::await_writes(&writer)?;
         let target = migrate(&active, &mut random)?;
         // The standby primary of the target falls behind that of the source.
-        active.proxies[target].freeze(round % 2 == 0);
+        active.link.proxies[target].freeze(round % 2 == 0);
         wait::pause(Duration::from_millis(random.below(DISASTER_MS_MAX)));
         let crashed = (round % 3 == 1).then(|| passive.primaries()[round / 3 % 3]);
         let disaster = clock::monotonic();
         set_lost(&mut active, true);
         if let Some(index) = crashed {
-            passive.nodes[index].kill();
+            passive.deployment.nodes[index].kill();
         }
         let writes = writer.stop()?;
         wait::until("a failover", LIMIT_MS, || (passive.primaries().len() == 3).then_some(()))?;
@@ -52,7 +52,7 @@ pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<Strin
         ensure(lost == 0, || format!("round {round} has lost {lost} old keys"))?;
         let first_lost: Option<Millis> = keys::missing(&writes, &passive.ports())?.first().copied();
         oldest_lost = oldest_lost.max(first_lost.map_or(0, |at| disaster.since(at).0));
-        crashed.map(|index| passive.nodes[index].start()).transpose()?;
+        crashed.map(|index| passive.deployment.nodes[index].start()).transpose()?;
         rejoin(&mut active, &passive)?;
         std::mem::swap(&mut active, &mut passive);
     }
@@ -66,7 +66,8 @@ pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<Strin
 /// Starts migrating slots from the largest shard to another one, and returns the index of that primary.
 fn migrate(site: &Site, random: &mut Random) -> Outcome<usize> {
     let own = |&index: &usize| {
-        let members = member::read(&site.nodes[index].query(&["CLUSTER", "NODES"]).ok()?)?;
+        let members =
+            member::read(&site.deployment.nodes[index].query(&["CLUSTER", "NODES"]).ok()?)?;
         Some((index, members.into_iter().find(member::Member::is_myself)?))
     };
     let mut primaries: Vec<_> = site.primaries().iter().filter_map(own).collect();
@@ -80,24 +81,25 @@ fn migrate(site: &Site, random: &mut Random) -> Outcome<usize> {
     let run = slots.zip(start + 1..).take(SLOTS).take_while(|(slot, next)| slot == next);
     let (start, end) = (start.to_string(), run.last().map_or(start, |(slot, _)| slot).to_string());
     let request = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &start, &end, "NODE", &receiver.id];
-    site.nodes[*source].query(&request)?;
+    site.deployment.nodes[*source].query(&request)?;
     Ok(*target)
 }
 
 fn set_lost(site: &mut Site, is_lost: bool) {
-    for (node, proxy) in site.nodes.iter_mut().zip(&site.proxies) {
-        let signal = if is_lost { Signal::STOP } else { Signal::CONT };
-        node.process().into_iter().for_each(|process| process.signal(signal));
+    let signal = if is_lost { Signal::STOP } else { Signal::CONT };
+    for (node, proxy) in site.deployment.nodes.iter_mut().zip(&site.link.proxies) {
+        node.signal(signal);
         proxy.cut(is_lost);
     }
-    site.proxies.iter().for_each(|proxy| proxy.freeze(false));
+    site.link.freeze(false);
 }
 
 /// Resumes the lost region, and makes it replicate from the promoted one.
 fn rejoin(lost: &mut Site, promoted: &Site) -> Outcome {
     set_lost(lost, false);
     wait::until("the old region to be fenced", LIMIT_MS, || {
-        lost.nodes
+        lost.deployment
+            .nodes
             .iter()
             .all(|node| node.info("replication", "standby_mode") == "fenced")
             .then_some(())

@@ -1,27 +1,21 @@
 //! A region under test: a group of 3 or a cluster of 3 shards, with a slow link in front of every server.
 
-use harness::deployment::{Deployment, Options};
+use harness::deployment::{Deployment, Link, Options, addresses};
 use harness::failure::{During, Outcome};
 use harness::node::Node;
 use harness::program::Program;
-use harness::proxy::Proxy;
-use harness::topology::Topology;
-use harness::wire::Wire;
 use harness::{run, shards, wait};
 use std::path::Path;
 
 /// The timeout of every wait.
 pub(super) const LIMIT_MS: u64 = 90_000;
-/// The latency of a link in each direction.
-const LATENCY_MS: u64 = 40;
 
 /// The servers of a region.
 pub(super) struct Site {
-    pub(super) nodes: Vec<Node>,
-    /// The other region reaches each node through its proxy.
-    pub(super) proxies: Vec<Proxy>,
+    pub(super) deployment: Deployment,
+    /// The path over which the other region reaches this one.
+    pub(super) link: Link,
     program: Program,
-    topology: Topology,
 }
 
 impl Site {
@@ -40,18 +34,13 @@ impl Site {
             Options { down_after_ms: 2_000, ..Options::default() }
         };
         options.settings.push("repl-backlog-size 64mb".to_owned());
-        let mut deployment = Deployment::start(program, dir, &options)?;
-        let nodes = std::mem::take(&mut deployment.nodes);
-        let topology = deployment.topology.clone();
-        let proxies = nodes
-            .iter()
-            .map(|node| Proxy::with_latency(node.port, LATENCY_MS))
-            .collect::<Result<_, _>>()?;
-        Ok(Site { nodes, proxies, program: program.clone(), topology })
+        let deployment = Deployment::start(program, dir, &options)?;
+        let link = Link::to(deployment.nodes.iter().map(|node| node.port))?;
+        Ok(Site { deployment, link, program: program.clone() })
     }
 
     pub(super) fn ports(&self) -> Vec<u16> {
-        self.nodes.iter().map(|node| node.port).collect()
+        self.deployment.nodes.iter().map(|node| node.port).collect()
     }
 
     /// Returns the addresses of the servers within their region.
@@ -61,7 +50,7 @@ impl Site {
 
     /// Returns the addresses of the servers as seen from the other region.
     pub(super) fn remote(&self) -> String {
-        addresses(self.proxies.iter().map(|proxy| proxy.port))
+        self.link.addresses()
     }
 
     /// Runs `redoubt region`, and returns its output.
@@ -69,19 +58,16 @@ impl Site {
         run::output(self.program.command().arg("region").args(arguments))
     }
 
-    /// Connects to the sentinel of a node.
-    pub(super) fn sentinel(&self, index: usize) -> Outcome<Wire> {
-        Wire::open(self.topology.sentinels[index], 5_000, None)
-    }
-
     /// Returns the indexes of the nodes that report the primary role.
     pub(super) fn primaries(&self) -> Vec<usize> {
-        let is_primary = |&index: &usize| self.nodes[index].info("replication", "role") == "master";
-        (0..self.nodes.len()).filter(is_primary).collect()
+        let is_primary =
+            |&index: &usize| self.deployment.nodes[index].info("replication", "role") == "master";
+        (0..self.deployment.nodes.len()).filter(is_primary).collect()
     }
 
     pub(super) fn full_syncs(&self) -> u64 {
-        self.nodes
+        self.deployment
+            .nodes
             .iter()
             .filter_map(|node| node.info("stats", "sync_full").parse::<u64>().ok())
             .sum()
@@ -89,17 +75,13 @@ impl Site {
 
     /// Waits until every shard has one primary, and could lose it.
     pub(super) fn await_health(&self) -> Outcome {
-        self.topology.agree().map(drop)
+        self.deployment.ready().map(drop)
     }
 
     /// Kills a primary, waits for its successor, and restarts it.
     pub(super) fn crash_primary(&mut self, rank: usize) -> Outcome {
-        let before = self.primaries();
-        self.nodes[before[rank]].kill();
-        wait::until("a failover", LIMIT_MS, || {
-            (self.primaries().len() == before.len()).then_some(())
-        })?;
-        self.nodes[before[rank]].start()?;
+        let port = self.deployment.nodes[self.primaries()[rank]].port;
+        self.deployment.crash_primary(port)?;
         self.await_health()
     }
 
@@ -115,7 +97,7 @@ impl Site {
                 let keys = node.query(&["DBSIZE"]).unwrap_or_default();
                 format!("{:?} {keys}", state.lines().filter(is_shared).collect::<Vec<_>>())
             };
-            let mut positions: Vec<String> = site.nodes.iter().map(position).collect();
+            let mut positions: Vec<String> = site.deployment.nodes.iter().map(position).collect();
             positions.sort();
             positions
         };
@@ -125,8 +107,4 @@ impl Site {
         })
         .during(|| format!("passive {:#?}, active {:#?}", describe(self), describe(active)))
     }
-}
-
-fn addresses(ports: impl IntoIterator<Item = u16>) -> String {
-    ports.into_iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
 }
