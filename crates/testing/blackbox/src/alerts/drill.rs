@@ -47,34 +47,34 @@ pub fn execute(program: &Program) -> Outcome {
     })?;
     fs::write(directory.join("rules.yml"), shortened(&rules))?;
 
-    let mut sites = ["calm", "moved", "headless", "split"]
-        .map(|name| Site::group(program, &directory, name))
+    let mut sets = ["calm", "moved", "headless", "split"]
+        .map(|name| ServerSet::group(program, &directory, name))
         .into_iter()
         .collect::<Outcome<Vec<_>>>()?;
-    let overloaded = Site::start(program, &directory, "worn", 1, &OVERLOADED)?;
+    let overloaded = ServerSet::start(program, &directory, "worn", 1, &OVERLOADED)?;
     // With persistence, the stray writes of the replica are saved in kept files.
-    let pair = Site::start(program, &directory, "pair", 2, &["save 3600 1"])?;
-    let cluster = Site::start(program, &directory, "cluster", 1, &["cluster-enabled yes"])?;
-    let lost = Site::start(program, &directory, "lost", 1, &[])?;
-    let tiered = Site::start(program, &directory, "tiered", 1, &TIERED)?;
+    let pair = ServerSet::start(program, &directory, "pair", 2, &["save 3600 1"])?;
+    let cluster = ServerSet::start(program, &directory, "cluster", 1, &["cluster-enabled yes"])?;
+    let lost = ServerSet::start(program, &directory, "lost", 1, &[])?;
+    let tiered = ServerSet::start(program, &directory, "tiered", 1, &TIERED)?;
     Wire::open(tiered.port, ALL_MS, None)?.ok(&["DEBUG", "POPULATE", "40000", "key", "1000"])?;
     let backups = [
-        Backup::start(program, &directory, "calm", Some(sites[0].port))?,
+        Backup::start(program, &directory, "calm", Some(sets[0].port))?,
         Backup::start(program, &directory, "lost", Some(lost.port))?,
         // This backup has no reachable server.
         Backup::start(program, &directory, "vain", None)?,
     ];
     let regions = regions(program, &directory, &lost)?;
     let (mut conflicts, active_active) = Conflicts::start(program, &directory)?;
-    sites.extend([overloaded, pair, cluster, lost].into_iter().chain(regions).chain([tiered]));
-    sites.extend(active_active);
+    sets.extend([overloaded, pair, cluster, lost].into_iter().chain(regions).chain([tiered]));
+    sets.extend(active_active);
     let (mut elections, lossless) = lossless::start(program, &directory)?;
-    sites.extend(lossless);
-    let calm = [sites[0].targets(), vec![backups[0].target()]].concat();
-    let prometheus = Prometheus::start(&directory, &sites, &backups)?;
+    sets.extend(lossless);
+    let calm = [sets[0].targets(), vec![backups[0].target()]].concat();
+    let prometheus = Prometheus::start(&directory, &sets, &backups)?;
     prometheus.sees(&calm)?;
 
-    let mut causes = Causes::begin(&mut sites)?;
+    let mut causes = Causes::begin(&mut sets)?;
     let mut missing = String::new();
     let all = wait::until("all alerts", ALL_MS, || {
         causes.sustain();
@@ -91,18 +91,18 @@ pub fn execute(program: &Program) -> Outcome {
     ensure(false_alarms.is_empty(), || {
         format!("alerts fired for the healthy group: {false_alarms:?}")
     })?;
-    drop((causes, sites, backups));
+    drop((causes, sets, backups));
     wait::until(ABSENT, ALL_MS, || prometheus.fired("").ok()?.contains(ABSENT).then_some(()))
 }
 
 /// Starts a passive region whose source will be `lost`, and a fenced region.
-fn regions(program: &Program, directory: &Path, lost: &Site) -> Outcome<Vec<Site>> {
+fn regions(program: &Program, directory: &Path, lost: &ServerSet) -> Outcome<Vec<ServerSet>> {
     let source = format!("standby-of 127.0.0.1:{}", lost.port);
-    let passive = Site::start(program, directory, "passive", 1, &[&source])?;
+    let passive = ServerSet::start(program, directory, "passive", 1, &[&source])?;
     wait::until("a passive region", ALL_MS, || {
         (!passive.nodes[0].info("replication", "standby_lag_ms").is_empty()).then_some(())
     })?;
-    let fenced = Site::start(program, directory, "fenced", 1, &[])?;
+    let fenced = ServerSet::start(program, directory, "fenced", 1, &[])?;
     let state = fenced.nodes[0].query(&["STANDBY", "STATE"])?;
     let group = client::info::field(&state, "group").unwrap_or_default();
     fenced.nodes[0].query(&["STANDBY", "FENCE", "2", group])?;
@@ -116,13 +116,13 @@ struct Conflicts {
 }
 
 impl Conflicts {
-    fn start(program: &Program, directory: &Path) -> Outcome<(Conflicts, [Site; 2])> {
+    fn start(program: &Program, directory: &Path) -> Outcome<(Conflicts, [ServerSet; 2])> {
         let start =
-            |name| Site::start(program, directory, name, 1, &[&format!("region-name {name}")]);
-        let sites = [start("east")?, start("west")?];
+            |name| ServerSet::start(program, directory, name, 1, &[&format!("region-name {name}")]);
+        let sets = [start("east")?, start("west")?];
         let mut clients = Vec::new();
         let mut proxies = Vec::new();
-        for (own, other) in sites.iter().zip(sites.iter().rev()) {
+        for (own, other) in sets.iter().zip(sets.iter().rev()) {
             let proxy = Proxy::with_latency(other.port, 200)?;
             let mut client = own.nodes[0].wire()?;
             let peer = format!("{}=127.0.0.1:{}", other.name, proxy.port);
@@ -130,7 +130,7 @@ impl Conflicts {
             clients.push(client);
             proxies.push(proxy);
         }
-        Ok((Conflicts { clients, _proxies: proxies }, sites))
+        Ok((Conflicts { clients, _proxies: proxies }, sets))
     }
 
     fn sustain(&mut self) {
@@ -188,7 +188,7 @@ fn short(span: &str, least_ms: u64) -> String {
 }
 
 /// A set of related servers, each with its own metrics endpoint.
-struct Site {
+struct ServerSet {
     name: &'static str,
     port: u16,
     metrics_port: u16,
@@ -197,10 +197,10 @@ struct Site {
     has_sentinels: bool,
 }
 
-impl Site {
+impl ServerSet {
     /// Starts a group with Sentinel.
-    fn group(program: &Program, directory: &Path, name: &'static str) -> Outcome<Site> {
-        Site::start(program, directory, name, NODES, &["sentinel"])
+    fn group(program: &Program, directory: &Path, name: &'static str) -> Outcome<ServerSet> {
+        ServerSet::start(program, directory, name, NODES, &["sentinel"])
     }
 
     fn start(
@@ -209,7 +209,7 @@ impl Site {
         name: &'static str,
         count: u16,
         settings: &[&str],
-    ) -> Outcome<Site> {
+    ) -> Outcome<ServerSet> {
         let port = ports::free(3 * count)?;
         let metrics_port = port + count;
         let sentinel_port = port + 2 * count;
@@ -241,7 +241,7 @@ impl Site {
                 })?;
             }
         }
-        Ok(Site { name, port, metrics_port, nodes, has_sentinels })
+        Ok(ServerSet { name, port, metrics_port, nodes, has_sentinels })
     }
 
     fn targets(&self) -> Vec<String> {
@@ -288,7 +288,7 @@ impl Backup {
     }
 }
 
-/// The faults injected into all sites except the first.
+/// The faults injected into all sets except the first.
 struct Causes {
     calm: Wire,
     /// A manually promoted replica. The sentinels demote it again after a few seconds.
@@ -304,16 +304,16 @@ struct Causes {
 }
 
 impl Causes {
-    fn begin(sites: &mut [Site]) -> Outcome<Causes> {
-        let calm = sites[0].nodes[0].wire()?;
+    fn begin(sets: &mut [ServerSet]) -> Outcome<Causes> {
+        let calm = sets[0].nodes[0].wire()?;
         // The primary is killed, and the remaining sentinels fail over.
-        sites[1].nodes[0].kill();
+        sets[1].nodes[0].kill();
         // Too few sentinels remain for a quorum.
-        sites[2].nodes[0].kill();
-        sites[2].nodes[1].kill();
-        let split = sites[3].nodes[1].wire()?;
-        sites[7].nodes[0].kill();
-        let overloaded = &sites[4].nodes[0];
+        sets[2].nodes[0].kill();
+        sets[2].nodes[1].kill();
+        let split = sets[3].nodes[1].wire()?;
+        sets[7].nodes[0].kill();
+        let overloaded = &sets[4].nodes[0];
         let wire = overloaded.wire()?;
         fs::remove_dir_all(&overloaded.directory)?;
         let crowd =
@@ -323,10 +323,10 @@ impl Causes {
             split,
             overloaded: wire,
             _crowd: crowd,
-            overloaded_port: sites[4].port,
-            primary: sites[5].port,
+            overloaded_port: sets[4].port,
+            primary: sets[5].port,
             turns: 0,
-            lagging: sites[5].nodes.pop(),
+            lagging: sets[5].nodes.pop(),
         })
     }
 
@@ -374,18 +374,18 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    fn start(directory: &Path, sites: &[Site], backups: &[Backup]) -> Outcome<Prometheus> {
+    fn start(directory: &Path, sets: &[ServerSet], backups: &[Backup]) -> Outcome<Prometheus> {
         let port = ports::free(1)?;
         let mut config = "global: { scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms }\n\
                           rule_files: [rules.yml]\nscrape_configs:\n"
             .to_owned();
-        for site in sites {
-            let labels = if site.has_sentinels { "" } else { site.name };
+        for set in sets {
+            let labels = if set.has_sentinels { "" } else { set.name };
             let _ = writeln!(
                 config,
                 "  - {{ job_name: redis-{}, static_configs: [{{ targets: {:?}, labels: {{ group: {labels:?} }} }}] }}",
-                site.name,
-                site.targets()
+                set.name,
+                set.targets()
             );
         }
         let targets: Vec<_> = backups.iter().map(Backup::target).collect();

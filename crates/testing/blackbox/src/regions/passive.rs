@@ -1,15 +1,15 @@
 //! The cases of active-passive replication: lag, switchovers, failovers within a region, and promotions.
 
+mod deployment;
 mod keys;
 mod lag;
 mod promotions;
-mod site;
 
+use deployment::{ActivePassiveRegion, LIMIT_MS};
 use harness::failure::{Outcome, ensure};
 use harness::program::Program;
 use harness::verdicts::Verdicts;
 use harness::{wait, workspace};
-use site::{LIMIT_MS, Site};
 use std::path::Path;
 
 /// Runs a case in its own directory, and returns its measurements.
@@ -36,7 +36,7 @@ pub(super) fn execute(program: &Program, rounds: usize, only: &str, verdicts: &m
 
 /// Switches over under load. No acknowledged write may be lost, and no server may need a full sync.
 fn switchovers(program: &Program, dir: &Path, rounds: usize, is_cluster: bool) -> Outcome<String> {
-    let [mut active, mut passive] = Site::pair(program, dir, is_cluster)?;
+    let [mut active, mut passive] = ActivePassiveRegion::pair(program, dir, is_cluster)?;
     passive.catch_up_with(&active)?;
     let syncs = active.full_syncs() + passive.full_syncs();
     let writer = keys::start([active.ports(), passive.ports()].concat(), "w");
@@ -48,8 +48,8 @@ fn switchovers(program: &Program, dir: &Path, rounds: usize, is_cluster: bool) -
     keys::await_writes(&writer)?;
     let writes = writer.stop()?;
     passive.catch_up_with(&active)?;
-    for site in [&active, &passive] {
-        let lost = keys::missing(&writes, &site.ports())?.len();
+    for region in [&active, &passive] {
+        let lost = keys::missing(&writes, &region.ports())?.len();
         ensure(lost == 0, || format!("{lost} acknowledged writes were lost"))?;
     }
     let syncs = active.full_syncs() + passive.full_syncs() - syncs;
@@ -63,7 +63,7 @@ fn switchovers(program: &Program, dir: &Path, rounds: usize, is_cluster: bool) -
 
 /// Replaces the standby primary in a planned way and by a crash, and then the source. Replication must continue.
 fn failovers(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<String> {
-    let [mut active, mut passive] = Site::pair(program, dir, is_cluster)?;
+    let [mut active, mut passive] = ActivePassiveRegion::pair(program, dir, is_cluster)?;
     passive.catch_up_with(&active)?;
     let syncs = active.full_syncs() + passive.full_syncs();
     let writer = keys::start([active.ports(), passive.ports()].concat(), "w");

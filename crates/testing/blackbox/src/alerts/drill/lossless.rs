@@ -1,6 +1,6 @@
 //! The causes of the alerts about lossless mode.
 
-use super::Site;
+use super::ServerSet;
 use base::{Millis, clock};
 use harness::failure::Outcome;
 use harness::program::Program;
@@ -18,12 +18,12 @@ pub(super) struct Elections {
 }
 
 /// Starts that group, a group with a stopped and a replaced voter, and a primary without voters.
-pub(super) fn start(program: &Program, directory: &Path) -> Outcome<(Elections, [Site; 3])> {
-    let start = |name, count| Site::start(program, directory, name, count, &["lossless yes"]);
+pub(super) fn start(program: &Program, directory: &Path) -> Outcome<(Elections, [ServerSet; 3])> {
+    let start = |name, count| ServerSet::start(program, directory, name, count, &["lossless yes"]);
     let restless = start("restless", 3)?;
     let mut degraded = start("degraded", 5)?;
-    for site in [&restless, &degraded] {
-        Wire::open(site.port, super::ALL_MS, None)?.ok(&["LOSSLESS", "BOOTSTRAP"])?;
+    for set in [&restless, &degraded] {
+        Wire::open(set.port, super::ALL_MS, None)?.ok(&["LOSSLESS", "BOOTSTRAP"])?;
     }
     degraded.nodes[3].kill();
     let replaced = &mut degraded.nodes[4];

@@ -3,7 +3,7 @@
 //! Sessions expire, so the memory of the running regions must level off while their backlogs grow on disk. The third region
 //! then returns, and must catch up within its own limit.
 
-use super::deployment::{LIMIT_MS, Regions, send_over};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS, send_over};
 use base::clock;
 use base::random::Random;
 use harness::cgroup::Cgroup;
@@ -29,7 +29,8 @@ const GROWTH_PERCENT_MAX: u64 = 10;
 pub(super) fn sessions(program: &Program, scale_percent: u64) -> Outcome {
     // The cgroups are dropped last, because they can be removed only once the servers have stopped.
     let mut cgroups = Vec::new();
-    let mut regions = Regions::named(program, "active-absence", 3, &["appendonly yes"])?;
+    let mut regions =
+        ActiveActiveRegions::named(program, "active-absence", 3, &["appendonly yes"])?;
     for region in 0..3 {
         cgroups.push(Cgroup::with_memory_limit(&format!("active-absence-{region}"), LIMIT_BYTES)?);
         let node = &mut regions.regions[region].group.nodes[0];
@@ -61,7 +62,11 @@ pub(super) fn sessions(program: &Program, scale_percent: u64) -> Outcome {
 }
 
 /// Sends requests to the regions in `cgroups`, and returns their peak memory in each third of `duration_ms`.
-fn run_load(regions: &Regions, cgroups: &[Cgroup], duration_ms: u64) -> Outcome<[u64; 3]> {
+fn run_load(
+    regions: &ActiveActiveRegions,
+    cgroups: &[Cgroup],
+    duration_ms: u64,
+) -> Outcome<[u64; 3]> {
     let open = |region| Wire::open(regions.primary(region).port, LIMIT_MS, None);
     let mut wires = [open(0)?, open(1)?];
     let mut random = Random::from_seed(90);

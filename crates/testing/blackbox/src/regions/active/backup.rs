@@ -1,6 +1,6 @@
 //! A backup of a region restores to an RDB file that Redis loads.
 
-use super::deployment::{Regions, expect, send_all};
+use super::deployment::{ActiveActiveRegions, expect, send_all};
 use harness::failure::Outcome;
 use harness::node::Node;
 use harness::program::Program;
@@ -10,7 +10,7 @@ use harness::{run, wait, workspace};
 /// Backs up a region during a partition, with confirmed, unconfirmed and expired keys.
 pub(super) fn into_redis(program: &Program) -> Outcome {
     let redis = Peer::Redis8.program()?;
-    let pair = Regions::pair(program, "active-backup")?;
+    let pair = ActiveActiveRegions::pair(program, "active-backup")?;
     let node = pair.primary(0);
     let directory = workspace::scratch("active-backup-files")?;
     send_all(node, "INCRBY count 2; RPUSH list a; MSET doomed 1 expired 1; XADD log 2-1 f v")?;

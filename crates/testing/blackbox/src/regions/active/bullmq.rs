@@ -2,7 +2,7 @@
 //!
 //! A job whose ID arrives in the queue before its hash runs with empty data, so this checks the order of writes.
 
-use super::deployment::{LIMIT_MS, Regions};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS};
 use harness::failure::{During, Outcome, ensure};
 use harness::process::Process;
 use harness::program::Program;
@@ -20,7 +20,7 @@ const PHASE_JOBS: u64 = 1_000;
 /// Fails unless each job runs once, with its data.
 pub(super) fn jobs(program: &Program, scale_percent: u64) -> Outcome {
     workers::bullmq()?;
-    let pair = Regions::pair(program, "active-bullmq")?;
+    let pair = ActiveActiveRegions::pair(program, "active-bullmq")?;
     let count = JOBS * scale_percent / 100;
     let directory = workspace::scratch("active-bullmq-programs")?;
     let start = |role: &str, region: usize| {
@@ -65,7 +65,7 @@ pub(super) fn jobs(program: &Program, scale_percent: u64) -> Outcome {
 /// Fails unless a producer receives the result of each job, with its `QueueEvents` connected to the workers' region.
 pub(super) fn results(program: &Program) -> Outcome {
     workers::bullmq()?;
-    let pair = Regions::pair(program, "active-bullmq-results")?;
+    let pair = ActiveActiveRegions::pair(program, "active-bullmq-results")?;
     let directory = workspace::scratch("active-bullmq-results-programs")?;
     let [near, far] = [0, 1].map(|region| pair.primary(region).port.to_string());
     let start = |arguments: &[&str]| {

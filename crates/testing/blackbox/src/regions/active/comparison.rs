@@ -1,6 +1,6 @@
 //! Two regions next to a primary with a replica, and the resources that the same writes take in each.
 
-use super::deployment::{LIMIT_MS, Regions};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS};
 use harness::failure::{During, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
@@ -30,7 +30,7 @@ impl Usage {
 
 pub(super) struct Comparison {
     group: [Node; 2],
-    pub(super) pair: Regions,
+    pub(super) pair: ActiveActiveRegions,
 }
 
 impl Comparison {
@@ -47,7 +47,7 @@ impl Comparison {
         };
         let group = [start("primary")?, start("replica")?];
         group[1].follow(group[0].port)?;
-        Ok(Comparison { group, pair: Regions::named(program, name, 2, settings)? })
+        Ok(Comparison { group, pair: ActiveActiveRegions::named(program, name, 2, settings)? })
     }
 
     /// Returns the servers that take the writes: the primary and the first region.

@@ -2,7 +2,7 @@
 //! limits on memory are enforced, because the other results depend on the host.
 
 use super::comparison::Comparison;
-use super::deployment::{LIMIT_MS, Regions, send, send_all, send_over};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS, send, send_all, send_over};
 use super::workloads::{Row, WORKLOADS, Workload};
 use base::clock;
 use harness::failure::{Failure, Outcome, ensure};
@@ -50,7 +50,7 @@ const COUNTER_BYTES_MAX: u64 = 150;
 
 /// Heals a partition in which 100,000 keys have changed.
 pub(super) fn healing(program: &Program) -> Outcome {
-    let pair = Regions::pair(program, "active-healing")?;
+    let pair = ActiveActiveRegions::pair(program, "active-healing")?;
     pair.heal()?;
     pair.partition(true, |_, _| true);
     for region in 0..2 {
@@ -69,11 +69,11 @@ pub(super) fn healing(program: &Program) -> Outcome {
 
 /// Measures how long a write takes to become visible in the other region while both are under load.
 pub(super) fn lag(program: &Program) -> Outcome {
-    let pair = Regions::pair(program, "active-lag")?;
+    let pair = ActiveActiveRegions::pair(program, "active-lag")?;
     WRITES_PER_S.into_iter().try_for_each(|rate| lag_at(&pair, rate))
 }
 
-fn lag_at(pair: &Regions, rate: u64) -> Outcome {
+fn lag_at(pair: &ActiveActiveRegions, rate: u64) -> Outcome {
     pair.wait_until_confirmed()?;
     let (rates, mut lags) = thread::scope(|scope| {
         let loads = [0, 1].map(|region| {
@@ -132,7 +132,7 @@ fn each_millisecond(duration_ms: u64, mut step: impl FnMut() -> Outcome) -> Outc
 }
 
 /// Writes the time to the first region about every 2 ms, and returns how long each write took to become visible in the second.
-fn probe_lags(pair: &Regions) -> Outcome<Vec<u64>> {
+fn probe_lags(pair: &ActiveActiveRegions) -> Outcome<Vec<u64>> {
     let mut source = pair.primary(0).wire()?;
     let mut target = pair.primary(1).wire()?;
     let end_ms = clock::monotonic().0 + LOAD_MS;
@@ -284,7 +284,7 @@ pub(super) fn table(program: &Program, scale_percent: u64) -> Outcome {
 
 /// Compares the memory that keys take with that on a plain server, once the regions are idle.
 pub(super) fn memory(program: &Program) -> Outcome {
-    let pair = Regions::pair(program, "active-memory")?;
+    let pair = ActiveActiveRegions::pair(program, "active-memory")?;
     let plain =
         Node::server(program, &workspace::scratch("active-memory-plain")?, ports::free(1)?, &[])?;
     let growth = |command: &str, count: u64| -> Outcome<[u64; 2]> {

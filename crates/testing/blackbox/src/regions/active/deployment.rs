@@ -1,4 +1,4 @@
-//! Regions of real servers, with a proxy on every path between two of them.
+//! Active-active regions of real servers, with a proxy on every path between two of them.
 
 use base::clock;
 use harness::deployment::{Deployment, Link, Mode, Options, active_active_settings, check_digests};
@@ -15,12 +15,12 @@ const GROUP: &str = "mymaster";
 /// Sentinel's timeout between the planned failures, so that neither a restart nor a busy host causes a failover.
 const NO_FAILOVER_MS: u64 = 600_000;
 
-pub(super) struct Region {
+pub(super) struct ActiveActiveRegion {
     pub(super) group: Deployment,
     pub(super) primary: usize,
 }
 
-impl Region {
+impl ActiveActiveRegion {
     /// Kills the primary, waits until Sentinel has promoted the replica, and restarts the old primary as a replica.
     pub(super) fn fail_over(&mut self) -> Outcome {
         let sentinel = self
@@ -53,16 +53,16 @@ impl Region {
     }
 }
 
-pub(super) struct Regions {
-    pub(super) regions: Vec<Region>,
+pub(super) struct ActiveActiveRegions {
+    pub(super) regions: Vec<ActiveActiveRegion>,
     /// The links, each with the region that connects over it and the region that it leads to.
     links: Vec<(usize, usize, Link)>,
 }
 
-impl Regions {
+impl ActiveActiveRegions {
     /// Starts two servers with the configuration of the production guide.
-    pub(super) fn pair(program: &Program, name: &str) -> Outcome<Regions> {
-        Regions::start(program, name, (2, 1), |_, peers| {
+    pub(super) fn pair(program: &Program, name: &str) -> Outcome<ActiveActiveRegions> {
+        ActiveActiveRegions::start(program, name, (2, 1), |_, peers| {
             let port =
                 peers.iter().flat_map(|(_, ports)| ports).map(u16::to_string).collect::<String>();
             vec!["active-replica yes".to_owned(), format!("replicaof 127.0.0.1 {port}")]
@@ -70,8 +70,8 @@ impl Regions {
     }
 
     /// Starts three regions of a primary, a replica and a sentinel each, with clocks that differ by up to 5 s.
-    pub(super) fn groups(program: &Program, name: &str) -> Outcome<Regions> {
-        Regions::start(program, name, (3, 2), |region, peers| {
+    pub(super) fn groups(program: &Program, name: &str) -> Outcome<ActiveActiveRegions> {
+        ActiveActiveRegions::start(program, name, (3, 2), |region, peers| {
             named(region, peers, &[&format!("debug-clock-offset {}", region * 2_500)])
         })
     }
@@ -82,8 +82,10 @@ impl Regions {
         name: &str,
         count: usize,
         settings: &[&str],
-    ) -> Outcome<Regions> {
-        Regions::start(program, name, (count, 1), |region, peers| named(region, peers, settings))
+    ) -> Outcome<ActiveActiveRegions> {
+        ActiveActiveRegions::start(program, name, (count, 1), |region, peers| {
+            named(region, peers, settings)
+        })
     }
 
     fn start(
@@ -91,10 +93,10 @@ impl Regions {
         name: &str,
         (count, size): (usize, u16),
         settings: impl Fn(usize, &[(usize, Vec<u16>)]) -> Vec<String>,
-    ) -> Outcome<Regions> {
+    ) -> Outcome<ActiveActiveRegions> {
         let directory = workspace::scratch(name)?;
         let firsts = (0..count).map(|_| ports::free(size)).collect::<Result<Vec<u16>, _>>()?;
-        let mut deployment = Regions { regions: Vec::new(), links: Vec::new() };
+        let mut deployment = ActiveActiveRegions { regions: Vec::new(), links: Vec::new() };
         let mut topologies = Vec::new();
         for (region, first) in firsts.iter().enumerate() {
             let mut peers = Vec::new();
@@ -115,7 +117,7 @@ impl Regions {
             let group =
                 Deployment::launch(program, &directory.join(format!("r{region}")), &options)?;
             topologies.extend((size > 1).then(|| group.topology.clone()));
-            deployment.regions.push(Region { group, primary: 0 });
+            deployment.regions.push(ActiveActiveRegion { group, primary: 0 });
         }
         topologies.iter().try_for_each(Topology::form)?;
         deployment.heal()?;

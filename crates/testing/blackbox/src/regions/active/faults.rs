@@ -3,7 +3,7 @@
 //! A write is *at risk* if its server is killed before any other has confirmed it, and *safe* otherwise. Safe
 //! increments add 1 to a counter and the others add 2^32, so the lower half of the counter must be exact.
 
-use super::deployment::{LIMIT_MS, Regions, send};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS, send};
 use base::random::Random;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::program::Program;
@@ -14,7 +14,7 @@ const BATCH: u64 = 50;
 const AT_RISK: u64 = 1 << 32;
 
 struct Run {
-    deployment: Regions,
+    deployment: ActiveActiveRegions,
     random: Random,
     round: u64,
     /// The number of batches so far.
@@ -25,16 +25,16 @@ struct Run {
 
 /// The guide's pair, without persistence.
 pub(super) fn pair(program: &Program, rounds: u64) -> Outcome {
-    Run::new(Regions::pair(program, "active-pair")?).run(rounds + rounds / 2)
+    Run::new(ActiveActiveRegions::pair(program, "active-pair")?).run(rounds + rounds / 2)
 }
 
 /// Three regions with replicas and skewed clocks.
 pub(super) fn three_regions(program: &Program, rounds: u64) -> Outcome {
-    Run::new(Regions::groups(program, "active-groups")?).run(rounds)
+    Run::new(ActiveActiveRegions::groups(program, "active-groups")?).run(rounds)
 }
 
 impl Run {
-    fn new(deployment: Regions) -> Run {
+    fn new(deployment: ActiveActiveRegions) -> Run {
         Run {
             deployment,
             random: Random::from_seed(43),

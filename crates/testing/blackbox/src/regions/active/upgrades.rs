@@ -2,7 +2,7 @@
 //!
 //! Each case runs with `region-name` and append-only files, and with `active-replica` and snapshots.
 
-use super::deployment::{LIMIT_MS, Regions, expect, send_all};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS, expect, send_all};
 use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::{Node, REPLY_MS};
 use harness::program::Program;
@@ -90,7 +90,7 @@ const STAGE_WRITES: u64 = 300;
 /// Kills both regions during a partition, and starts `program` on their data directories.
 pub(super) fn files(program: &Program, previous: Option<&Program>) -> Outcome {
     with_each_pair(previous, "active-upgrade-files", |pair| {
-        let write = |pair: &Regions, region: usize, column: usize| {
+        let write = |pair: &ActiveActiveRegions, region: usize, column: usize| {
             MERGES.iter().try_for_each(|row| send_all(pair.primary(region), row[column]))
         };
         write(pair, 0, 0)?;
@@ -133,19 +133,24 @@ pub(super) fn rolling(program: &Program, previous: Option<&Program>) -> Outcome 
 fn with_each_pair(
     previous: Option<&Program>,
     name: &str,
-    case: impl Fn(&mut Regions) -> Outcome,
+    case: impl Fn(&mut ActiveActiveRegions) -> Outcome,
 ) -> Outcome {
     let missing =
         || Failure::new("pass the binary of an earlier release with --previous").missing();
     let previous = previous.ok_or_else(missing)?;
-    case(&mut Regions::named(previous, &format!("{name}-aof"), 2, &["appendonly yes"])?)
-        .during(|| "with append-only files".to_owned())?;
-    case(&mut Regions::pair(previous, &format!("{name}-rdb"))?)
+    case(&mut ActiveActiveRegions::named(
+        previous,
+        &format!("{name}-aof"),
+        2,
+        &["appendonly yes"],
+    )?)
+    .during(|| "with append-only files".to_owned())?;
+    case(&mut ActiveActiveRegions::pair(previous, &format!("{name}-rdb"))?)
         .during(|| "with snapshots".to_owned())
 }
 
 fn upgrade_in_turn(
-    pair: &mut Regions,
+    pair: &mut ActiveActiveRegions,
     program: &Program,
     writers: &[Writer<Vec<String>>],
 ) -> Outcome {

@@ -1,6 +1,6 @@
 //! A client that writes unique keys to whichever server accepts them, and the check that the keys still exist.
 
-use super::site::LIMIT_MS;
+use super::deployment::LIMIT_MS;
 use base::{Millis, clock};
 use harness::failure::Outcome;
 use harness::wait;

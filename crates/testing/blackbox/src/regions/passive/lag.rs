@@ -1,6 +1,6 @@
 //! The lag of a passive group at 50,000 writes/s, and the traffic on the link.
 
-use super::site::{LIMIT_MS, Site};
+use super::deployment::{ActivePassiveRegion, LIMIT_MS};
 use base::{Millis, clock};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
@@ -17,7 +17,7 @@ const BATCH_PERIOD_MS: u64 = 5;
 const ROUND_BATCHES: u64 = 100;
 
 pub(super) fn measure(program: &Program, dir: &Path, rounds: usize) -> Outcome<String> {
-    let [active, passive] = Site::pair(program, dir, false)?;
+    let [active, passive] = ActivePassiveRegion::pair(program, dir, false)?;
     passive.catch_up_with(&active)?;
     let source = &active.deployment.nodes[active.primaries()[0]];
     let standby = &passive.deployment.nodes[passive.primaries()[0]];

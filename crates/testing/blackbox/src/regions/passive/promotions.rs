@@ -3,8 +3,8 @@
 //! The disaster suspends all servers of the active region and cuts their links. After the promotion they resume, must be
 //! fenced, and rejoin as the passive region.
 
+use super::deployment::{ActivePassiveRegion, LIMIT_MS};
 use super::keys;
-use super::site::{LIMIT_MS, Site};
 use base::random::Random;
 use base::{Millis, clock};
 use client::member;
@@ -23,7 +23,7 @@ const SLOTS: usize = 1_000;
 const DISASTER_MS_MAX: u64 = 700;
 
 pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<String> {
-    let [mut active, mut passive] = Site::pair(program, dir, true)?;
+    let [mut active, mut passive] = ActivePassiveRegion::pair(program, dir, true)?;
     let old = keys::fill(&active.ports(), "old", OLD_KEYS)?;
     let mut random = Random::from_seed(1);
     let mut oldest_lost = 0;
@@ -64,13 +64,13 @@ pub(super) fn run(program: &Program, dir: &Path, rounds: usize) -> Outcome<Strin
 }
 
 /// Starts migrating slots from the largest shard to another one, and returns the index of that primary.
-fn migrate(site: &Site, random: &mut Random) -> Outcome<usize> {
+fn migrate(region: &ActivePassiveRegion, random: &mut Random) -> Outcome<usize> {
     let own = |&index: &usize| {
         let members =
-            member::read(&site.deployment.nodes[index].query(&["CLUSTER", "NODES"]).ok()?)?;
+            member::read(&region.deployment.nodes[index].query(&["CLUSTER", "NODES"]).ok()?)?;
         Some((index, members.into_iter().find(member::Member::is_myself)?))
     };
-    let mut primaries: Vec<_> = site.primaries().iter().filter_map(own).collect();
+    let mut primaries: Vec<_> = region.primaries().iter().filter_map(own).collect();
     primaries.sort_by_key(|(_, member)| member.slots.len());
     let [first, second, (source, owner)] = &primaries[..] else {
         return Err(Failure::new("the cluster does not have 3 primaries"));
@@ -81,21 +81,21 @@ fn migrate(site: &Site, random: &mut Random) -> Outcome<usize> {
     let run = slots.zip(start + 1..).take(SLOTS).take_while(|(slot, next)| slot == next);
     let (start, end) = (start.to_string(), run.last().map_or(start, |(slot, _)| slot).to_string());
     let request = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &start, &end, "NODE", &receiver.id];
-    site.deployment.nodes[*source].query(&request)?;
+    region.deployment.nodes[*source].query(&request)?;
     Ok(*target)
 }
 
-fn set_lost(site: &mut Site, is_lost: bool) {
+fn set_lost(region: &mut ActivePassiveRegion, is_lost: bool) {
     let signal = if is_lost { Signal::STOP } else { Signal::CONT };
-    for (node, proxy) in site.deployment.nodes.iter_mut().zip(&site.link.proxies) {
+    for (node, proxy) in region.deployment.nodes.iter_mut().zip(&region.link.proxies) {
         node.signal(signal);
         proxy.cut(is_lost);
     }
-    site.link.freeze(false);
+    region.link.freeze(false);
 }
 
 /// Resumes the lost region, and makes it replicate from the promoted one.
-fn rejoin(lost: &mut Site, promoted: &Site) -> Outcome {
+fn rejoin(lost: &mut ActivePassiveRegion, promoted: &ActivePassiveRegion) -> Outcome {
     set_lost(lost, false);
     wait::until("the old region to be fenced", LIMIT_MS, || {
         lost.deployment

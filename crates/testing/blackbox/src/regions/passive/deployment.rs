@@ -10,24 +10,28 @@ use std::path::Path;
 /// The timeout of every wait.
 pub(super) const LIMIT_MS: u64 = 90_000;
 
-/// The servers of a region.
-pub(super) struct Site {
+/// A region of active-passive replication. A switchover exchanges the two roles.
+pub(super) struct ActivePassiveRegion {
     pub(super) deployment: Deployment,
     /// The path over which the other region reaches this one.
     pub(super) link: Link,
     program: Program,
 }
 
-impl Site {
+impl ActivePassiveRegion {
     /// Starts an active region and a passive one that replicates from it.
-    pub(super) fn pair(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<[Site; 2]> {
-        let active = Site::start(program, &dir.join("berlin"), is_cluster)?;
-        let passive = Site::start(program, &dir.join("paris"), is_cluster)?;
+    pub(super) fn pair(
+        program: &Program,
+        dir: &Path,
+        is_cluster: bool,
+    ) -> Outcome<[ActivePassiveRegion; 2]> {
+        let active = ActivePassiveRegion::start(program, &dir.join("berlin"), is_cluster)?;
+        let passive = ActivePassiveRegion::start(program, &dir.join("paris"), is_cluster)?;
         passive.run(&["replicate", &passive.local(), &active.remote()])?;
         Ok([active, passive])
     }
 
-    fn start(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<Site> {
+    fn start(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<ActivePassiveRegion> {
         let mut options = if is_cluster {
             shards::options()
         } else {
@@ -36,7 +40,7 @@ impl Site {
         options.settings.push("repl-backlog-size 64mb".to_owned());
         let deployment = Deployment::start(program, dir, &options)?;
         let link = Link::to(deployment.nodes.iter().map(|node| node.port))?;
-        Ok(Site { deployment, link, program: program.clone() })
+        Ok(ActivePassiveRegion { deployment, link, program: program.clone() })
     }
 
     pub(super) fn ports(&self) -> Vec<u16> {
@@ -86,8 +90,8 @@ impl Site {
     }
 
     /// Waits until this passive region and its replicas have the streams and the slots of the idle region `active`.
-    pub(super) fn catch_up_with(&self, active: &Site) -> Outcome {
-        let describe = |site: &Site| {
+    pub(super) fn catch_up_with(&self, active: &ActivePassiveRegion) -> Outcome {
+        let describe = |region: &ActivePassiveRegion| {
             let position = |node: &Node| {
                 let state = node.query(&["STANDBY", "STATE"]).unwrap_or_default();
                 let is_shared = |line: &&str| {
@@ -97,7 +101,7 @@ impl Site {
                 let keys = node.query(&["DBSIZE"]).unwrap_or_default();
                 format!("{:?} {keys}", state.lines().filter(is_shared).collect::<Vec<_>>())
             };
-            let mut positions: Vec<String> = site.deployment.nodes.iter().map(position).collect();
+            let mut positions: Vec<String> = region.deployment.nodes.iter().map(position).collect();
             positions.sort();
             positions
         };
