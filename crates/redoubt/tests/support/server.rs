@@ -1,37 +1,41 @@
 //! The test harness: a server process and client connections to it.
 
+use harness::node::Node;
+use harness::program::{Kind, Program};
 use resp::value::{Decoder, Value};
 use rustix::process::{Pid, Signal, kill_process};
 use std::borrow::Cow;
-use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::os::unix::fs::FileExt as _;
-use std::process::{Child, Command};
+use std::path::Path;
+use std::process::Child;
 use std::thread;
-use tempfile::TempDir;
+use tempfile::{TempDir, TempPath};
 
 pub use base::poll::{TIMEOUT, wait_until};
 
 /// The maximum number of start attempts, because another process may bind the port first.
 const STARTS_MAX: usize = 20;
 
-/// A process that is killed when it is dropped.
+/// A process that a test has spawned itself, such as a tool. It is killed when it is dropped.
 pub struct Process(pub Child);
 
 impl Process {
     /// Sends the signal `name`, such as `TERM` or `INT`.
     pub fn signal(&self, name: &str) {
-        let signal = match name {
-            "CONT" => Signal::CONT,
-            "HUP" => Signal::HUP,
-            "INT" => Signal::INT,
-            "KILL" => Signal::KILL,
-            "STOP" => Signal::STOP,
-            "TERM" => Signal::TERM,
-            _ => panic!("unknown signal {name}"),
-        };
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
+        kill_process(Pid::from_child(&self.0), signal_named(name)).unwrap();
+    }
+}
+
+fn signal_named(name: &str) -> Signal {
+    match name {
+        "CONT" => Signal::CONT,
+        "HUP" => Signal::HUP,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "TERM" => Signal::TERM,
+        _ => panic!("unknown signal {name}"),
     }
 }
 
@@ -48,14 +52,11 @@ impl Drop for Process {
 }
 
 /// The output of a process, which is printed if the test fails.
-struct Output(File);
+struct Output(TempPath);
 
 impl Output {
-    /// Returns the entire output without changing the file offset at which the process writes.
     fn text(&self) -> String {
-        let mut bytes = vec![0; usize::try_from(self.0.metadata().unwrap().len()).unwrap()];
-        self.0.read_exact_at(&mut bytes, 0).unwrap();
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy(&std::fs::read(&self.0).unwrap()).into_owned()
     }
 }
 
@@ -73,7 +74,8 @@ impl Drop for Output {
 
 /// A server that is killed when it is dropped.
 pub struct Server {
-    process: Process,
+    /// The first field, so that the process is killed before its directory is deleted.
+    node: Node,
     /// The first address that the server listens on.
     host: String,
     pub port: u16,
@@ -101,7 +103,8 @@ impl Server {
         dir: TempDir,
         options: &[&str],
     ) -> Result<Server, (TempDir, String)> {
-        let program = [wrapper, &[Server::program()]].concat();
+        let program = Program::at(Kind::Redoubt, Path::new(Server::program())).unwrap();
+        let program = program.under(wrapper.iter().map(ToString::to_string).collect());
         let has_file = options.first().is_some_and(|first| !first.starts_with('-'));
         let (file, options) = options.split_at(usize::from(has_file));
         let mut output_text = String::new();
@@ -112,27 +115,12 @@ impl Server {
         for _ in 0..STARTS_MAX {
             let free = || ports::free(1).unwrap();
             let port = option("--port").map_or_else(free, |port| port.parse().unwrap());
-            let output = Output(tempfile::tempfile().unwrap());
-            let child = Command::new(program[0])
-                .args(&program[1..])
-                .arg("server")
-                .args(file)
-                .args(["--port", &port.to_string(), "--save", "", "--io-threads", "2"])
-                // Consecutive clients are on different event loops.
-                .args(["--io-threads-always-active", "yes"])
-                .args(["--bind", "127.0.0.1", "--io-backend", crate::IO_BACKEND])
-                // A test of this timeout sets its own.
-                .args(["--search-timeout", "60000"])
-                .args(harness::variant::options())
-                .args(options)
-                .current_dir(dir.path())
-                .stdout(output.0.try_clone().unwrap())
-                .stderr(output.0.try_clone().unwrap())
-                .spawn()
-                .unwrap();
-            let mut process = Process(child);
-            if wait_for(&mut process.0, (host, port), &auth) {
-                return Ok(Server { process, host: host.to_owned(), port, dir, output });
+            let output = Output(tempfile::NamedTempFile::new().unwrap().into_temp_path());
+            let arguments = command_line(file, port, options);
+            let mut node =
+                Node::with_arguments(&program, dir.path(), port, arguments, &output.0).unwrap();
+            if wait_for(&mut node, host, &auth) {
+                return Ok(Server { node, host: host.to_owned(), port, dir, output });
             }
             output_text = output.text();
             if !output_text.contains("Failed listening on port") {
@@ -199,7 +187,7 @@ impl Server {
 
     /// Returns the process ID.
     pub fn pid(&self) -> u32 {
-        self.process.0.id()
+        self.node.process_id().unwrap()
     }
 
     /// Returns the process title.
@@ -210,17 +198,18 @@ impl Server {
 
     /// Sends a signal, such as `TERM`.
     pub fn signal(&self, name: &str) {
-        self.process.signal(name);
+        send_signal(&self.pid().to_string(), signal_named(name)).unwrap();
     }
 
     /// Pauses the process until SIGCONT (`CONT`). All of its threads are stopped when this returns.
     pub fn freeze(&self) {
-        assert!(harness::process::signal_process(self.process.0.id().cast_signed(), Signal::STOP));
+        assert!(harness::process::signal_process(self.pid().cast_signed(), Signal::STOP));
     }
 
     /// Waits for the process to exit. Returns the exit code, or `None` if a signal killed it.
     pub fn code(&mut self) -> Option<i32> {
-        self.process.0.wait().unwrap().code()
+        let process = self.node.process().unwrap();
+        base::poll::value(|| process.ended()).code()
     }
 
     /// Returns the names of the files in the server's directory.
@@ -240,7 +229,7 @@ impl Server {
 
     /// Waits until the thread `name` exists and `extract` returns `expected` for its status file.
     pub fn wait_for_thread(&self, name: &str, expected: &str, extract: impl Fn(&str) -> String) {
-        let tasks = format!("/proc/{}/task", self.process.0.id());
+        let tasks = format!("/proc/{}/task", self.pid());
         let holds = || {
             std::fs::read_dir(&tasks).unwrap().flatten().any(|task| {
                 let file = |file: &str| task.path().join(file).to_string_lossy().into_owned();
@@ -262,13 +251,30 @@ impl Server {
     }
 }
 
+/// Returns the arguments of a server. `file` is its configuration file, if any, and `options` override the defaults.
+fn command_line(file: &[&str], port: u16, options: &[&str]) -> Vec<String> {
+    let port = port.to_string();
+    let variant = harness::variant::options();
+    let mut arguments = vec!["server"];
+    arguments.extend(file);
+    arguments.extend(["--port", &port, "--save", "", "--io-threads", "2"]);
+    // Consecutive clients are on different event loops.
+    arguments.extend(["--io-threads-always-active", "yes"]);
+    arguments.extend(["--bind", "127.0.0.1", "--io-backend", crate::IO_BACKEND]);
+    // A test of this timeout sets its own.
+    arguments.extend(["--search-timeout", "60000"]);
+    arguments.extend(variant.iter().map(String::as_str));
+    arguments.extend(options);
+    arguments.into_iter().map(str::to_owned).collect()
+}
+
 /// Waits until the server has loaded its data. Returns false if it exits instead.
-fn wait_for(child: &mut Child, at: (&str, u16), auth: &str) -> bool {
+fn wait_for(node: &mut Node, host: &str, auth: &str) -> bool {
     base::poll::value(|| {
-        if child.try_wait().unwrap().is_some() {
+        if node.process().unwrap().ended().is_some() {
             return Some(false);
         }
-        let mut client = Client::new(TcpStream::connect(at).ok()?);
+        let mut client = Client::new(TcpStream::connect((host, node.port)).ok()?);
         client.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         // The server returns LOADING while it loads, and resets the connection if it exits.
         write!(client.stream, "{auth}PING\r\nQUIT\r\n").ok()?;

@@ -10,7 +10,6 @@ use client::tls::Connector;
 use rustix::process::Signal;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The timeout for a server to reply after starting. It allows for a busy disk.
 pub const START_MS: u64 = 60_000;
@@ -30,8 +29,18 @@ pub struct Node {
     /// The connector, if the port uses TLS.
     tls: Option<Connector>,
     program: Program,
-    is_sentinel: bool,
+    invocation: Invocation,
     process: Option<Process>,
+}
+
+/// How a node is started.
+enum Invocation {
+    /// As a server, with a configuration file.
+    Server,
+    /// As a sentinel, with a configuration file.
+    Sentinel,
+    /// With a complete command line, and with a log that can be outside of the node's directory.
+    CommandLine { arguments: Vec<String>, log: PathBuf },
 }
 
 impl Node {
@@ -61,7 +70,7 @@ impl Node {
             lines.push("cluster-fast-failover yes".to_owned());
         }
         lines.extend_from_slice(settings);
-        Node::launch(program, directory, port, &lines, false)
+        Node::launch(program, directory, port, &lines, Invocation::Server)
     }
 
     /// Starts a sentinel in `directory` with `settings`.
@@ -80,7 +89,34 @@ impl Node {
             format!("dir {}", directory.display()),
         ];
         lines.extend_from_slice(settings);
-        Node::launch(program, directory, port, &lines, true)
+        Node::launch(program, directory, port, &lines, Invocation::Sentinel)
+    }
+
+    /// Starts `program` with exactly `arguments` in `directory`, without waiting for it to reply.
+    ///
+    /// This is for the wire tests. They check which files a server creates, so the harness creates none in
+    /// `directory`, and the process is [attached](Process::attached) to the test.
+    ///
+    /// # Errors
+    /// Returns an error if the program cannot be started.
+    pub fn with_arguments(
+        program: &Program,
+        directory: &Path,
+        port: u16,
+        arguments: Vec<String>,
+        log: &Path,
+    ) -> Outcome<Node> {
+        let mut node = Node {
+            port,
+            directory: directory.to_path_buf(),
+            password: None,
+            tls: None,
+            program: program.clone(),
+            invocation: Invocation::CommandLine { arguments, log: log.to_path_buf() },
+            process: None,
+        };
+        node.launch_only()?;
+        Ok(node)
     }
 
     fn launch(
@@ -88,7 +124,7 @@ impl Node {
         directory: &Path,
         port: u16,
         lines: &[String],
-        is_sentinel: bool,
+        invocation: Invocation,
     ) -> Outcome<Node> {
         fs::create_dir_all(directory)?;
         let setting = |name: &str| lines.iter().find_map(|line| line.strip_prefix(name));
@@ -101,7 +137,7 @@ impl Node {
             password: setting("requirepass ").map(str::to_owned),
             tls: certificates.map(|path| certificates::connector(path, "redis")).transpose()?,
             program: program.clone(),
-            is_sentinel,
+            invocation,
             process: None,
         };
         fs::write(node.settings(), lines.join("\n") + "\n")?;
@@ -111,12 +147,17 @@ impl Node {
 
     /// Returns the path of the configuration file.
     pub fn settings(&self) -> PathBuf {
-        self.directory.join(if self.is_sentinel { "sentinel.conf" } else { "redis.conf" })
+        let is_sentinel = matches!(self.invocation, Invocation::Sentinel);
+        self.directory.join(if is_sentinel { "sentinel.conf" } else { "redis.conf" })
     }
 
     /// Returns the path of the log file.
     pub fn log(&self) -> PathBuf {
-        self.directory.join(if self.is_sentinel { "sentinel.log" } else { "server.log" })
+        match &self.invocation {
+            Invocation::Server => self.directory.join("server.log"),
+            Invocation::Sentinel => self.directory.join("sentinel.log"),
+            Invocation::CommandLine { log, .. } => log.clone(),
+        }
     }
 
     /// Starts the node with its existing configuration and waits until it replies.
@@ -142,12 +183,16 @@ impl Node {
     /// Returns an error if the program cannot be started.
     pub fn launch_only(&mut self) -> Outcome {
         let settings = self.settings();
-        let command: Command = if self.is_sentinel {
-            self.program.sentinel(&settings)
-        } else {
-            self.program.server(&settings)
-        };
-        self.process = Some(Process::start(command, &self.log())?);
+        let log = self.log();
+        self.process = Some(match &self.invocation {
+            Invocation::Server => Process::start(self.program.server(&settings), &log)?,
+            Invocation::Sentinel => Process::start(self.program.sentinel(&settings), &log)?,
+            Invocation::CommandLine { arguments, .. } => {
+                let mut command = self.program.command();
+                command.args(arguments).current_dir(&self.directory);
+                Process::attached(command, &log)?
+            }
+        });
         Ok(())
     }
 
@@ -175,6 +220,11 @@ impl Node {
     /// Returns the node's process, unless it was killed.
     pub fn process(&mut self) -> Option<&mut Process> {
         self.process.as_mut()
+    }
+
+    /// Returns the process ID, unless the node was killed.
+    pub fn process_id(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::id)
     }
 
     /// Sends `signal` if the node is running.

@@ -1,7 +1,8 @@
 //! Child processes that are killed when the task exits.
 //!
 //! Each child has its own process group. The registered groups are killed on return, panic, Ctrl-C and SIGTERM. Only
-//! SIGKILL of the task itself leaves them running.
+//! SIGKILL of the task itself leaves them running. A child of [`Process::attached`] is the exception: it stays in the
+//! group of its parent.
 
 use crate::failure::Outcome;
 use crate::{run, wait};
@@ -50,7 +51,9 @@ pub fn guard() -> Outcome {
 /// A running child process.
 pub struct Process {
     child: Child,
-    group: i32,
+    id: i32,
+    /// Whether the child leads a process group, which then has the same ID.
+    has_own_group: bool,
     stops_gracefully: bool,
 }
 
@@ -59,10 +62,8 @@ impl Process {
     ///
     /// # Errors
     /// Returns an error if the process cannot be started.
-    pub fn start(mut command: Command, log: &Path) -> Outcome<Process> {
-        let output = File::options().create(true).append(true).open(log)?;
-        command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        Process::spawn(command)
+    pub fn start(command: Command, log: &Path) -> Outcome<Process> {
+        Process::spawn(logged(command, log)?)
     }
 
     /// Starts `command` with pipes for standard input and output. Standard error goes to `log`.
@@ -81,10 +82,25 @@ impl Process {
     /// Returns an error if the process cannot be started.
     pub fn spawn(mut command: Command) -> Outcome<Process> {
         command.process_group(0);
+        let mut process = Process::spawn_attached(command)?;
+        process.has_own_group = true;
+        GROUPS.lock().insert(process.id);
+        Ok(process)
+    }
+
+    /// Like [`Process::start`], in the caller's process group. A test binary has no [`guard`], so its children exit
+    /// after an interrupt only if they receive the signal too.
+    ///
+    /// # Errors
+    /// Returns an error if the process cannot be started.
+    pub fn attached(command: Command, log: &Path) -> Outcome<Process> {
+        Process::spawn_attached(logged(command, log)?)
+    }
+
+    fn spawn_attached(mut command: Command) -> Outcome<Process> {
         let child = command.spawn().map_err(|error| run::not_started(&command, &error))?;
-        let group = i32::try_from(child.id()).unwrap_or(i32::MAX);
-        GROUPS.lock().insert(group);
-        Ok(Process { child, group, stops_gracefully: false })
+        let id = i32::try_from(child.id()).unwrap_or(i32::MAX);
+        Ok(Process { child, id, has_own_group: false, stops_gracefully: false })
     }
 
     /// Makes `drop` send SIGTERM before SIGKILL, for a process that has to stop its own children.
@@ -124,7 +140,7 @@ impl Process {
     /// Sends `signal` if the process is still running.
     pub fn signal(&mut self, signal: Signal) {
         if self.ended().is_none() {
-            signal_process(self.group, signal);
+            signal_process(self.id, signal);
         }
     }
 
@@ -149,10 +165,12 @@ impl Drop for Process {
         if self.stops_gracefully {
             let _ = self.terminate();
         }
-        signal_group(self.group, Signal::KILL);
+        if self.has_own_group {
+            signal_group(self.id, Signal::KILL);
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
-        GROUPS.lock().remove(&self.group);
+        GROUPS.lock().remove(&self.id);
     }
 }
 
@@ -165,6 +183,13 @@ pub fn signal_process(id: i32, signal: Signal) -> bool {
         let _ = wait::closely("a process to stop", STOP_MS, || is_stopped(id).then_some(()));
     }
     is_sent
+}
+
+/// Returns `command` without input, and with its output appended to the file `log`.
+fn logged(mut command: Command, log: &Path) -> Outcome<Command> {
+    let output = File::options().create(true).append(true).open(log)?;
+    command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+    Ok(command)
 }
 
 fn is_stopped(id: i32) -> bool {
