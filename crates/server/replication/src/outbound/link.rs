@@ -189,8 +189,7 @@ impl ReplicaLink {
     /// Returns whether an event loop can send the rest of the stream itself.
     pub(super) fn is_quick_to_send(&self) -> bool {
         let is_plain = self.frames.is_none() && matches!(self.stream, Some(Source::Log(_)));
-        self.unsent_bytes()
-            <= if is_plain { INLINE_BYTES_MAX } else { INLINE_COSTLY_BYTES_MAX }
+        self.unsent_bytes() <= if is_plain { INLINE_BYTES_MAX } else { INLINE_COSTLY_BYTES_MAX }
     }
 
     /// Returns the number of bytes retained for this replica in the log and in the output buffer.

@@ -1,17 +1,16 @@
 //! The cases of active-passive replication: lag, switchovers, failovers within a region, and promotions.
 
+mod deployment;
+mod keys;
 mod lag;
 mod promotions;
-mod site;
-mod writer;
 
+use deployment::{ActivePassiveRegion, LIMIT_MS};
 use harness::failure::{Outcome, ensure};
 use harness::program::Program;
 use harness::verdicts::Verdicts;
 use harness::{wait, workspace};
-use site::{LIMIT_MS, Site};
 use std::path::Path;
-use writer::Writer;
 
 /// Runs a case in its own directory, and returns its measurements.
 type CaseFn = fn(&Program, &Path, usize) -> Outcome<String>;
@@ -37,46 +36,52 @@ pub(super) fn execute(program: &Program, rounds: usize, only: &str, verdicts: &m
 
 /// Switches over under load. No acknowledged write may be lost, and no server may need a full sync.
 fn switchovers(program: &Program, dir: &Path, rounds: usize, is_cluster: bool) -> Outcome<String> {
-    let [mut active, mut passive] = Site::pair(program, dir, is_cluster)?;
+    let [mut active, mut passive] = ActivePassiveRegion::pair(program, dir, is_cluster)?;
     passive.catch_up_with(&active)?;
     let syncs = active.full_syncs() + passive.full_syncs();
-    let writer = Writer::start([active.ports(), passive.ports()].concat(), "w");
+    let writer = keys::start([active.ports(), passive.ports()].concat(), "w");
     for _ in 0..rounds {
-        writer.await_writes()?;
+        keys::await_writes(&writer)?;
         passive.run(&["switchover", "--timeout", "60000", &passive.remote(), &active.remote()])?;
         std::mem::swap(&mut active, &mut passive);
     }
-    writer.await_writes()?;
+    keys::await_writes(&writer)?;
     let writes = writer.stop()?;
     passive.catch_up_with(&active)?;
-    for site in [&active, &passive] {
-        let lost = writes.missing(&site.ports())?.len();
+    for region in [&active, &passive] {
+        let lost = keys::missing(&writes, &region.ports())?.len();
         ensure(lost == 0, || format!("{lost} acknowledged writes were lost"))?;
     }
     let syncs = active.full_syncs() + passive.full_syncs() - syncs;
     ensure(syncs == 0, || format!("{syncs} full syncs"))?;
     Ok(format!(
         "{rounds} switchovers, 0 of {} writes lost, no full sync; longest write pause {} ms (target: 600)",
-        writes.len(),
-        writes.longest_pause_ms()
+        writes.acknowledged(),
+        writes.longest_gap_ms()
     ))
 }
 
 /// Replaces the standby primary in a planned way and by a crash, and then the source. Replication must continue.
 fn failovers(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<String> {
-    let [mut active, mut passive] = Site::pair(program, dir, is_cluster)?;
+    let [mut active, mut passive] = ActivePassiveRegion::pair(program, dir, is_cluster)?;
     passive.catch_up_with(&active)?;
     let syncs = active.full_syncs() + passive.full_syncs();
-    let writer = Writer::start([active.ports(), passive.ports()].concat(), "w");
-    writer.await_writes()?;
+    let writer = keys::start([active.ports(), passive.ports()].concat(), "w");
+    keys::await_writes(&writer)?;
     let old = passive.primaries()[0];
     if is_cluster {
-        let port = passive.nodes[old].port.to_string();
-        let replica =
-            passive.nodes.iter().find(|one| one.info("replication", "master_port") == port);
+        let port = passive.deployment.nodes[old].port.to_string();
+        let replica = passive
+            .deployment
+            .nodes
+            .iter()
+            .find(|one| one.info("replication", "master_port") == port);
         replica.map(|replica| replica.query(&["CLUSTER", "FAILOVER"])).transpose()?;
     } else {
-        passive.sentinel(old)?.ok(&["SENTINEL", "FAILOVER", "mymaster"])?;
+        passive
+            .deployment
+            .sentinel(u16::try_from(old)?)?
+            .ok(&["SENTINEL", "FAILOVER", "mymaster"])?;
     }
     wait::until("a switchover", LIMIT_MS, || (!passive.primaries().contains(&old)).then_some(()))?;
     passive.await_health()?;
@@ -85,18 +90,18 @@ fn failovers(program: &Program, dir: &Path, is_cluster: bool) -> Outcome<String>
         format!("the switchover in the passive region caused {syncs} full syncs")
     })?;
     passive.crash_primary(0)?;
-    writer.await_writes()?;
+    keys::await_writes(&writer)?;
     let writes = writer.stop()?;
     passive.catch_up_with(&active)?;
-    let lost = writes.missing(&active.ports())?.len();
+    let lost = keys::missing(&writes, &active.ports())?.len();
     ensure(lost == 0, || format!("the passive region has accepted {lost} writes"))?;
-    let writer = Writer::start(active.ports(), "x");
-    writer.await_writes()?;
+    let writer = keys::start(active.ports(), "x");
+    keys::await_writes(&writer)?;
     active.crash_primary(0)?;
-    writer.await_writes()?;
+    keys::await_writes(&writer)?;
     writer.stop()?;
     passive.catch_up_with(&active)?;
-    let lost = writes.missing(&passive.ports())?.len();
+    let lost = keys::missing(&writes, &passive.ports())?.len();
     ensure(lost == 0, || format!("{lost} writes were lost"))?;
     Ok("the regions have the same data after 3 failovers".to_owned())
 }

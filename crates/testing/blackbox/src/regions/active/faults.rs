@@ -3,7 +3,7 @@
 //! A write is *at risk* if its server is killed before any other has confirmed it, and *safe* otherwise. Safe
 //! increments add 1 to a counter and the others add 2^32, so the lower half of the counter must be exact.
 
-use super::deployment::{LIMIT_MS, Regions, send};
+use super::deployment::{ActiveActiveRegions, LIMIT_MS, send};
 use base::random::Random;
 use harness::failure::{Failure, Outcome, ensure};
 use harness::program::Program;
@@ -14,7 +14,7 @@ const BATCH: u64 = 50;
 const AT_RISK: u64 = 1 << 32;
 
 struct Run {
-    deployment: Regions,
+    deployment: ActiveActiveRegions,
     random: Random,
     round: u64,
     /// The number of batches so far.
@@ -25,16 +25,16 @@ struct Run {
 
 /// The guide's pair, without persistence.
 pub(super) fn pair(program: &Program, rounds: u64) -> Outcome {
-    Run::new(Regions::pair(program, "active-pair")?).run(rounds + rounds / 2)
+    Run::new(ActiveActiveRegions::pair(program, "active-pair")?).run(rounds + rounds / 2)
 }
 
 /// Three regions with replicas and skewed clocks.
 pub(super) fn three_regions(program: &Program, rounds: u64) -> Outcome {
-    Run::new(Regions::groups(program, "active-groups")?).run(rounds)
+    Run::new(ActiveActiveRegions::groups(program, "active-groups")?).run(rounds)
 }
 
 impl Run {
-    fn new(deployment: Regions) -> Run {
+    fn new(deployment: ActiveActiveRegions) -> Run {
         Run {
             deployment,
             random: Random::from_seed(43),
@@ -69,7 +69,7 @@ impl Run {
                 self.deployment.primary(deleter),
                 (0..BATCH).map(|key| format!("DEL doomed:{round}:{key}")),
             )?;
-            let has_replicas = self.deployment.regions[0].nodes.len() > 1;
+            let has_replicas = self.deployment.regions[0].group.nodes.len() > 1;
             match round % 3 {
                 0 => self.interrupt(),
                 1 if has_replicas => self.fail_over(victim)?,
@@ -111,11 +111,13 @@ impl Run {
         self.write(victim, true)?;
         let region = &self.deployment.regions[victim];
         let (old, new) = (region.primary, 1 - region.primary);
-        let end: u64 =
-            region.nodes[old].info("replication", "master_repl_offset").parse().unwrap_or(u64::MAX);
+        let end: u64 = region.group.nodes[old]
+            .info("replication", "master_repl_offset")
+            .parse()
+            .unwrap_or(u64::MAX);
         wait::until("the replica to have the writes", LIMIT_MS, || {
             let offset: u64 =
-                region.nodes[new].info("replication", "master_repl_offset").parse().ok()?;
+                region.group.nodes[new].info("replication", "master_repl_offset").parse().ok()?;
             (offset >= end).then_some(())
         })?;
         self.write(victim, false)?;
@@ -131,19 +133,24 @@ impl Run {
             self.deployment.confirm(victim)?;
         }
         self.write(victim, false)?;
-        self.deployment.regions[victim].nodes.iter_mut().for_each(harness::node::Node::kill);
+        self.deployment.regions[victim].group.nodes.iter_mut().for_each(harness::node::Node::kill);
         self.deployment.partition(true, |from, to| from == victim || to == victim);
         let region = &mut self.deployment.regions[victim];
         let is_empty = self.random.one_in(2);
-        for (index, node) in region.nodes.iter_mut().enumerate() {
+        for (index, node) in region.group.nodes.iter_mut().enumerate() {
             if is_empty || index != region.primary {
                 // The file exists only if the node has saved.
                 let _ = std::fs::remove_file(node.directory.join("dump.rdb"));
             }
             node.start()?;
         }
-        let port = region.nodes[region.primary].port;
-        region.nodes.iter().filter(|node| node.port != port).try_for_each(|node| node.follow(port))
+        let port = region.group.nodes[region.primary].port;
+        region
+            .group
+            .nodes
+            .iter()
+            .filter(|node| node.port != port)
+            .try_for_each(|node| node.follow(port))
     }
 
     fn write(&mut self, region: usize, is_safe: bool) -> Outcome {

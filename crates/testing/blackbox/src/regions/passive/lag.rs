@@ -1,11 +1,10 @@
 //! The lag of a passive group at 50,000 writes/s, and the traffic on the link.
 
-use super::site::{LIMIT_MS, Site};
+use super::deployment::{ActivePassiveRegion, LIMIT_MS};
 use base::{Millis, clock};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::node::Node;
 use harness::program::Program;
-use harness::proxy::Proxy;
 use harness::wait;
 use harness::wire::ValueExt;
 use std::path::Path;
@@ -18,12 +17,12 @@ const BATCH_PERIOD_MS: u64 = 5;
 const ROUND_BATCHES: u64 = 100;
 
 pub(super) fn measure(program: &Program, dir: &Path, rounds: usize) -> Outcome<String> {
-    let [active, passive] = Site::pair(program, dir, false)?;
+    let [active, passive] = ActivePassiveRegion::pair(program, dir, false)?;
     passive.catch_up_with(&active)?;
-    let source = &active.nodes[active.primaries()[0]];
-    let standby = &passive.nodes[passive.primaries()[0]];
+    let source = &active.deployment.nodes[active.primaries()[0]];
+    let standby = &passive.deployment.nodes[passive.primaries()[0]];
     let offset = || source.info("replication", "master_repl_offset").parse::<u64>();
-    let traffic = || active.proxies.iter().map(Proxy::forwarded_bytes).sum::<u64>();
+    let traffic = || active.link.forwarded_bytes();
     let before = (offset()?, traffic());
     let batches = rounds as u64 * ROUND_BATCHES;
     let began = clock::monotonic();
