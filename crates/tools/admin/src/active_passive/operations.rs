@@ -123,7 +123,7 @@ pub(super) fn await_sync(
             }
             // A failover may have replaced a primary.
             Some(_) if queried.is_err() => {
-                region = ActivePassiveRegion::survey(endpoint).unwrap_or(region)
+                region = ActivePassiveRegion::survey(endpoint).unwrap_or(region);
             }
             Some(_) => {}
         }

@@ -72,7 +72,7 @@ impl ActivePassiveRegion {
     /// Returns an error if none replies.
     pub(crate) fn survey(endpoint: &Endpoint) -> Result<ActivePassiveRegion, String> {
         let name = endpoint.addresses.first().ok_or("the region has no address")?.clone();
-        let mut region = Region { name, servers: Vec::new(), unreachable: Vec::new() };
+        let mut region = ActivePassiveRegion { name, servers: Vec::new(), unreachable: Vec::new() };
         discovery::search(&endpoint.addresses, |addresses, _| region.visit(endpoint, addresses));
         region.drop_removed_nodes();
         match region.unreachable.first().filter(|_| region.servers.is_empty()) {
