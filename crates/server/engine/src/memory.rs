@@ -13,6 +13,7 @@ pub mod pressure;
 pub mod process;
 pub(crate) mod sampler;
 mod shared_reads;
+mod thread_caches;
 pub(crate) mod tinylfu;
 pub mod usage;
 

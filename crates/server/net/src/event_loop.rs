@@ -371,6 +371,7 @@ impl LoopState<'_> {
         self.change_listeners();
         self.listen();
         self.trim_probation();
+        self.node.update_thread_cache(self.now.0 * 1000);
         self.sweep = disconnect::next_sweep(&self.sweep, self.slots.len());
         self.rebalance();
         if !self.node.is_blocked_by_script() {

@@ -8,6 +8,7 @@
 use super::{evict, usage};
 use crate::budget::Uncounted;
 use crate::node::Node;
+use base::Millis;
 use base::clock::monotonic_us;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -31,8 +32,9 @@ const STACK_BYTES: u64 = 4 << 20;
 /// The most memory that state which cannot be evicted leaves for keys, and what evicting a key frees at least.
 const KEY_RESERVE_BYTES_MAX: usize = 16 << 20;
 const KEY_BYTES_MIN: usize = 16;
-/// The interval at which a thread that can block polls its demand.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The interval at which a thread polls its demands, and the least interval between the polls of any two event loops.
+const POLL_INTERVAL_US: u64 = 5_000;
+const POLL_SPACING_US: u64 = 2_500;
 
 /// The memory that one request waits for.
 #[derive(Clone, Copy, Debug)]
@@ -172,6 +174,15 @@ impl Node {
         self.memory().process().demanded_us.store(monotonic_us(), Relaxed);
     }
 
+    /// Returns the time at which an event loop that has polled its demands at `now` does so again. The event loops take
+    /// turns, because polls hold a global lock of the allocator: those of many would leave no time to free memory.
+    pub fn schedule_poll(&self, now: Millis) -> Millis {
+        let next_us =
+            |last_us: u64| (last_us + POLL_SPACING_US).max(now.0 * 1000 + POLL_INTERVAL_US);
+        let last_poll_us = &self.memory().process().last_poll_us;
+        Millis(next_us(last_poll_us.update(Relaxed, Relaxed, next_us)) / 1000)
+    }
+
     /// Returns the room for the next run of a request of unknown size, or `None` if it gets no more. It needed at least
     /// `needed_bytes`, and has waited for `awaited_bytes` before.
     pub(crate) fn rerun_bytes(&self, needed_bytes: usize, awaited_bytes: usize) -> Option<usize> {
@@ -190,7 +201,7 @@ impl Node {
                 // The event loops evict.
                 Supply::Pending => self.connections().loops().wake(),
             }
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::sleep(Duration::from_micros(POLL_INTERVAL_US));
         }
     }
 
@@ -253,6 +264,13 @@ mod tests {
         for (bytes, expected) in [(40, Some(50)), (90, Some(100)), (100, None)] {
             assert_eq!(grow(bytes, 100), expected, "{bytes}");
         }
+    }
+
+    #[test]
+    fn event_loops_take_turns_to_poll() {
+        let node = Node::new(std::sync::Arc::default(), &[], 1);
+        let times = [100, 100, 100, 101, 200].map(|now| node.schedule_poll(Millis(now)).0);
+        assert_eq!(times, [105, 107, 110, 112, 205]);
     }
 
     #[test]

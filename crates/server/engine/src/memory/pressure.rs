@@ -407,8 +407,9 @@ impl Node {
         {
             process.inspected_us.store(now_us, Relaxed);
             estimate.confirm();
-            resident_bytes = self.reclaim(levels, resident_bytes, kernel_bytes);
+            resident_bytes = self.reclaim(levels, resident_bytes, kernel_bytes, now_us);
         }
+        self.update_thread_cache(now_us);
         let allocated = estimate.publish().max(0).unsigned_abs();
         process.resident_bytes.store(resident_bytes, Relaxed);
         process.overhead_bytes.store(resident_bytes.saturating_sub(allocated), Relaxed);
@@ -434,13 +435,20 @@ impl Node {
     }
 
     /// Releases unused pages and requests defragmentation if the process is near its limit. Returns its resident memory.
-    fn reclaim(&self, levels: Levels, mut resident_bytes: u64, kernel_bytes: u64) -> u64 {
+    fn reclaim(
+        &self,
+        levels: Levels,
+        mut resident_bytes: u64,
+        kernel_bytes: u64,
+        now_us: u64,
+    ) -> u64 {
         if base::host::anonymous_error_bytes() > 0 {
             resident_bytes = usage::anonymous_bytes() + kernel_bytes;
         }
         if resident_bytes <= levels.reclaim() {
             return resident_bytes;
         }
+        self.limit_thread_caches(levels, now_us);
         if usage::dirty_bytes() >= levels.unit() / 4 {
             usage::purge();
             resident_bytes = usage::anonymous_bytes() + kernel_bytes;

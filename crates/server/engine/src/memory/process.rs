@@ -98,6 +98,10 @@ pub struct ProcessMemory {
     pub(super) occupied_us: AtomicU64,
     pub(super) measured_us: AtomicU64,
     pub(super) inspected_us: AtomicU64,
+    /// The time until which the [thread caches](super::thread_caches) are disabled.
+    pub(super) uncached_until_us: AtomicU64,
+    /// The latest time at which an event loop is due to poll its demands.
+    pub(super) last_poll_us: AtomicU64,
     /// The requests and scripts that the process had no memory for.
     pub refused_requests: Counter,
     /// How often writers had to wait.

@@ -59,8 +59,22 @@ impl Local {
 pub fn used_memory() -> u64 {
     let _epoch = tikv_jemalloc_ctl::epoch::advance();
     let allocated = tikv_jemalloc_ctl::stats::allocated::read().unwrap_or(0);
-    let cached: usize = CACHED.name().read().unwrap_or(0);
-    (allocated.saturating_sub(cached) + structures::names::memory_bytes()) as u64
+    (allocated as u64).saturating_sub(cached_bytes()) + structures::names::memory_bytes() as u64
+}
+
+/// Returns the bytes in the caches of all threads, as of the last call to [`used_memory`].
+pub(super) fn cached_bytes() -> u64 {
+    let bytes: usize = CACHED.name().read().unwrap_or(0);
+    bytes as u64
+}
+
+/// Enables the allocator's cache of the calling thread, or empties and disables it. Returns whether it was enabled.
+pub(super) fn enable_thread_cache(on: bool) -> bool {
+    let name = b"thread.tcache.enabled\0".name();
+    let was_enabled = name.read().unwrap_or(false);
+    // After a failure, the cache only holds memory for longer.
+    let _ = name.write(on);
+    was_enabled
 }
 
 /// Returns the resident memory of the process without the pages of files. Where the kernel does not report that, returns

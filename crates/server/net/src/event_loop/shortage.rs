@@ -24,8 +24,7 @@ const BURST_BYTES: usize = 16 << 20;
 const ROUND_BYTES: usize = 4 << 20;
 /// How long all connections are read directly after the process has lacked room for such a burst or round.
 const DIRECT_READS_TIME: Millis = Millis(1_000);
-/// The interval between two rounds of polls, and the number of unsuccessful polls that ends a round.
-const POLL_INTERVAL: Millis = Millis(5);
+/// The number of unsuccessful polls that ends a round.
 const PENDING_POLLS_MAX: usize = 4;
 
 impl Connection {
@@ -179,7 +178,7 @@ impl LoopState<'_> {
                 }
             }
         }
-        self.waits.poll_at = self.now + POLL_INTERVAL;
+        self.waits.poll_at = self.node.schedule_poll(self.now);
         self.expiry_pending |= self.node.memory().usage().is_evicting();
     }
 

@@ -53,11 +53,9 @@ impl WaitLists {
     /// Returns the time of the next recheck or retry.
     pub(super) fn wake_at(&self) -> Option<Millis> {
         let postponed = (!self.postponed.is_empty()).then_some(self.retry_at);
-        if !self.for_memory.is_empty() {
-            // The interval of the polls is short enough for the other waits.
-            return Some(self.poll_at);
-        }
-        self.by_time.first().map(|(at, _)| *at).into_iter().chain(postponed).min()
+        let poll = (!self.for_memory.is_empty()).then_some(self.poll_at);
+        let recheck = self.by_time.first().map(|(at, _)| *at);
+        [postponed, poll, recheck].into_iter().flatten().min()
     }
 
     /// Adds a connection to those whose demands are polled.
