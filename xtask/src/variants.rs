@@ -2,12 +2,14 @@
 
 use crate::everything::test_concurrency;
 use harness::build::{self, TestBinary};
-use harness::failure::Outcome;
+use harness::failure::{During, Outcome};
 use harness::jobs::{self, Job};
 use harness::verdicts::Verdicts;
 use harness::{run, variant, workspace};
-use std::env;
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::{env, thread};
 
 /// A way in which a user's host differs from that of the other tests.
 #[derive(Clone, Copy)]
@@ -21,6 +23,8 @@ struct Variant {
     /// The value of `cargo xtask memory --servers`.
     servers: &'static str,
     is_packaged: bool,
+    /// Whether the system calls of `io_uring` fail, as they do under Docker's default seccomp profile.
+    forbids_io_uring: bool,
 }
 
 const VARIANTS: [Variant; 3] = [
@@ -32,14 +36,16 @@ const VARIANTS: [Variant; 3] = [
         allocator: "narenas:256,thp:always",
         servers: "64",
         is_packaged: false,
+        forbids_io_uring: false,
     },
     Variant {
         name: "epoll",
-        description: "epoll instead of io_uring",
-        options: "--io-backend epoll",
+        description: "a seccomp filter that forbids io_uring",
+        options: "--io-backend auto",
         allocator: "",
         servers: "2",
         is_packaged: false,
+        forbids_io_uring: true,
     },
     Variant {
         name: "packaged",
@@ -48,6 +54,7 @@ const VARIANTS: [Variant; 3] = [
         allocator: "",
         servers: "2",
         is_packaged: true,
+        forbids_io_uring: false,
     },
 ];
 
@@ -130,8 +137,16 @@ impl VariantRun {
                 .env(variant::OPTIONS, self.variant.options)
                 .env("MALLOC_CONF", self.variant.allocator);
         }
-        jobs::run_all(jobs, test_concurrency(), verdicts);
-        Ok(())
+        // A filter cannot be removed, so it gets a thread of its own, whose threads and processes inherit it.
+        let run_jobs = || {
+            if self.variant.forbids_io_uring {
+                forbid_io_uring().during(|| "forbidding io_uring".to_owned())?;
+            }
+            jobs::run_all(jobs, test_concurrency(), verdicts);
+            Ok(())
+        };
+        thread::scope(|scope| scope.spawn(run_jobs).join())
+            .unwrap_or_else(|panic| resume_unwind(panic))
     }
 
     /// Builds the variant's binary, and returns its path.
@@ -143,4 +158,13 @@ impl VariantRun {
         run::loudly("cargo", &build::RELEASE)?;
         Ok(workspace::target().join("release/redoubt"))
     }
+}
+
+/// Makes `io_uring_setup` fail with `EPERM` in the calling thread.
+fn forbid_io_uring() -> Result<(), seccompiler::Error> {
+    let calls = [(libc::SYS_io_uring_setup, Vec::new())].into();
+    let refusal = SeccompAction::Errno(libc::EPERM.unsigned_abs());
+    let architecture = env::consts::ARCH.try_into()?;
+    let filter = SeccompFilter::new(calls, SeccompAction::Allow, refusal, architecture)?;
+    seccompiler::apply_filter(&BpfProgram::try_from(filter)?)
 }
