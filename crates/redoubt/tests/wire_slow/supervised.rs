@@ -170,6 +170,7 @@ fn a_server_works_under_system_call_filters() {
         // EPERM, which Docker returns, and ENOSYS.
         (REFUSED, SeccompAction::Errno(1), plain),
         (REFUSED, SeccompAction::Errno(38), bound),
+        (&[libc::SYS_io_uring_enter], SeccompAction::Errno(1), &["--io-backend", "auto"]),
     ] {
         let mut server = filtered(calls, action, options);
         let mut client = server.connect();

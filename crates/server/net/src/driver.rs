@@ -154,8 +154,9 @@ pub(crate) trait Driver {
 /// Opens the driver selected by the settings. The automatic choice is `io_uring`, unless it is unavailable or all clients
 /// use TLS. If `io_uring` was requested but is unavailable, falls back to epoll, and logs a warning if `logs_fallback` is set.
 pub(crate) fn open(node: &Node, logs_fallback: bool) -> io::Result<Box<dyn Driver>> {
-    /// The fraction of the limit of the process that the receive buffers of all event loops may take.
-    const BUFFERS_DIVISOR: u64 = 64;
+    /// The fraction of the limit of the process that the receive buffers of all event loops may take. A burst adds
+    /// their pages and a copy of their contents before it is checked, and both must fit into `Node::input_margin_bytes`.
+    const BUFFERS_DIVISOR: u64 = 128;
     let settings = node.settings();
     let backend = settings.io_backend.get();
     let is_all_encrypted = settings.port.get() == 0 && settings.tls_port.get() != 0;

@@ -77,6 +77,8 @@ pub(crate) struct Ring {
     is_to_be_polled: bool,
     /// Whether all connections are polled, regardless of what they want.
     polls_all: bool,
+    /// The connections whose receive has ended because no buffer was free. They are armed again before the next wait.
+    starved: Vec<usize>,
     wake: RawFd,
     /// The descriptor of the links, and whether a poll of it must be queued before the next wait.
     links: (RawFd, bool),
@@ -110,6 +112,8 @@ impl Ring {
             .setup_defer_taskrun()
             .setup_cqsize(scale * COMPLETIONS_PER_BUFFER)
             .build(scale * SUBMISSIONS_PER_BUFFER)?;
+        // A seccomp filter may allow the creation of a ring, but not its use.
+        io.submit()?;
         let buffers = Buffers::register(&io, count)?;
         let mut wait_flags = EnterFlags::empty();
         wait_flags.set(EnterFlags::NO_IOWAIT, io.params().is_feature_no_iowait());
@@ -121,6 +125,7 @@ impl Ring {
             epoll: EpollDriver::open()?,
             is_to_be_polled: true,
             polls_all: false,
+            starved: Vec::new(),
             wake: -1,
             links: (-1, false),
             queued_sends,
@@ -171,6 +176,18 @@ impl Ring {
             opcode::RecvMulti::new(fd, buffers::GROUP).build()
         };
         self.push(&request.user_data(tag));
+    }
+
+    /// Arms the starved connections, unless they have been closed or throttled since.
+    #[inline(never)]
+    fn arm_starved(&mut self) {
+        let mut starved = std::mem::take(&mut self.starved);
+        for slot in starved.drain(..) {
+            if self.slots.get(slot).is_some_and(|state| state.reads && !state.is_encrypted) {
+                self.arm(slot);
+            }
+        }
+        self.starved = starved;
     }
 
     fn arm_wake(&mut self) {
@@ -267,7 +284,11 @@ impl Ring {
                 }
             }
         }
-        if reads && !has_more {
+        if entry.result() == -ENOBUFS {
+            // More input has arrived than the buffers hold. The event loop must see it first, and may force direct reads: a
+            // receive that was queued now would fill all buffers again before it could be canceled.
+            self.starved.push(slot);
+        } else if reads && !has_more {
             self.arm(slot);
         }
     }
@@ -333,6 +354,9 @@ impl Driver for Ring {
     }
 
     fn wait(&mut self, timeout_ms: u64) -> io::Result<()> {
+        if !self.starved.is_empty() {
+            self.arm_starved();
+        }
         if std::mem::take(&mut self.is_to_be_polled) {
             let epoll = Fd(self.epoll.as_raw_fd());
             self.push(
