@@ -188,6 +188,76 @@ fn the_limit_evicts_only_the_oldest_kept_files() {
     assert!(preserved.exists());
 }
 
+/// Returns a primary with `options` that has started from a restored snapshot, the replica that was promoted while it was
+/// stopped, and that snapshot.
+fn restore_after_failover(options: &str) -> (Server, Server, Vec<u8>) {
+    let old = start(options);
+    let new = start("");
+    follow(&new, &old);
+    run(&old, "set order backup");
+    run(&old, "save");
+    let snapshot = old.dir.path().join("dump.rdb");
+    let backup = fs::read(&snapshot).unwrap();
+    run(&old, "set order mistake");
+    await_sync(&new, &old);
+    let directory = old.kill();
+    run(&new, "replicaof no one");
+    let copy = directory.path().join("copy.rdb");
+    fs::write(&copy, &backup).unwrap();
+    fs::rename(copy, snapshot).unwrap();
+    (start_in(directory, options), new, backup)
+}
+
+#[test]
+fn a_restored_snapshot_becomes_a_kept_file_if_a_failover_undoes_the_restore() {
+    for options in ["", "--save 3600 1", PERSISTENT, "--save 3600 1 --kept-files-max-size 0"] {
+        let (old, new, backup) = restore_after_failover(options);
+        assert_eq!(run(&old, "get order"), "backup");
+        // A standalone sentinel sends this command.
+        follow(&old, &new);
+        assert_eq!(run(&old, "get order"), "mistake");
+        run(&old, "save");
+        let files: Vec<_> = kept(&old).iter().map(|file| fs::read(file).unwrap()).collect();
+        assert_eq!(files, [backup], "{options}");
+        old.wait_for_log("The restore is undone");
+        assert!(doctor(&old).contains("kept-files"));
+    }
+}
+
+#[test]
+fn restored_data_is_kept_after_a_write_a_save_or_a_restart() {
+    const SAVES: &str = "--save 3600 1";
+    for (options, command, restarts, count) in [
+        (SAVES, "set later 1", false, 2),
+        (SAVES, "save", false, 1),
+        (SAVES, "save", true, 1),
+        (SAVES, "ping", true, 1),
+        (PERSISTENT, "ping", true, 1),
+    ] {
+        let (mut old, new, _) = restore_after_failover(options);
+        run(&old, command);
+        if restarts {
+            old.connect().send(b"SHUTDOWN NOSAVE\r\n");
+            assert_eq!(old.code(), Some(0));
+            old = start_in(old.kill(), options);
+        }
+        follow(&old, &new);
+        let values: Vec<_> = kept(&old).iter().map(|file| value_in(file, "order", "")).collect();
+        assert_eq!(values, vec!["backup"; count], "{options}, {command}, restart: {restarts}");
+    }
+}
+
+#[test]
+fn a_restore_that_has_reached_the_next_primary_needs_no_file() {
+    let (old, new, _) = restore_after_failover(PERSISTENT);
+    follow(&new, &old);
+    run(&new, "replicaof no one");
+    run(&new, &format!("set later {}", "v".repeat(4 << 20)));
+    follow(&old, &new);
+    assert_eq!(run(&old, "get order"), "backup");
+    assert!(kept(&old).is_empty());
+}
+
 #[test]
 fn a_primary_saves_the_keys_of_a_seized_slot() {
     let nodes = cluster::primaries(2, &CLUSTER);

@@ -9,6 +9,7 @@
 
 mod catalog;
 mod output;
+pub mod restore;
 
 pub use catalog::discover;
 

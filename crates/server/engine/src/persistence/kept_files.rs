@@ -1,5 +1,6 @@
 //! The state of the kept files, which hold datasets whose writes a failover has discarded. `persist::kept` writes them.
 
+use base::disk::FileMetadata;
 use base::{Millis, Offset, RunId};
 use std::path::PathBuf;
 
@@ -10,6 +11,17 @@ pub struct KeptFile {
     pub path: PathBuf,
     /// The size on disk.
     pub bytes: u64,
+}
+
+/// The restored snapshot with which a primary has started.
+#[derive(Clone, Copy, Debug)]
+pub struct Restore {
+    /// The metadata of the snapshot, which a save changes.
+    pub file: FileMetadata,
+    /// The replication history that starts with the restored data.
+    pub replid: RunId,
+    /// The offset at which that history starts.
+    pub offset: Offset,
 }
 
 /// The kept files of a node.
@@ -23,6 +35,8 @@ pub struct KeptFiles {
     pub last_error: Option<String>,
     /// The position of the last dataset that was saved before a full sync, or could not be saved.
     pub last_position: Option<(RunId, Offset)>,
+    /// The restore at startup, until the first full sync.
+    pub restore: Option<Restore>,
     /// While a file is being written, the monotonic time of its last progress.
     pub progressed_at: Option<Millis>,
     /// Whether a thread checks for deleted files.

@@ -5,9 +5,11 @@
 
 use base::{Offset, RunId};
 use engine::Node;
+use engine::persistence::kept_files::Restore;
 use engine::services::ClusterService;
 use persist::kept;
 use persist::snapshot::Dataset;
+use psync::Ancestors;
 use resp::request::{Arguments, Limits, Parser, Progress};
 use std::sync::Arc;
 
@@ -25,16 +27,24 @@ pub(super) fn keep_own_writes(
     offset: Offset,
     bytes: u64,
 ) {
+    let end = node.role().log().end();
+    // Redis and earlier releases report no other history than the current one.
+    let mut remote = snapshot.ancestors.clone();
+    remote.record(replid, offset);
+    let undone = take_undone_restore(node, &remote);
+    if let Some(restore) = &undone
+        && kept::restore::keep(node, restore)
+        && !may_have_writes(node, restore.offset, end)
+    {
+        return;
+    }
     let is_empty =
         || node.data().key_count() == 0 && node.scripts().functions().libraries().is_empty();
     if !kept::is_enabled(node) || is_empty() || is_in_lossless_group(node, snapshot) {
         return;
     }
-    let end = node.role().log().end();
-    // Redis and earlier releases report no other history than the current one.
-    let mut remote = snapshot.ancestors.clone();
-    remote.record(replid, offset);
     let reason = match node.role().ancestors().shared_with(&remote) {
+        _ if undone.is_some() => "the primary does not have the restored data".to_owned(),
         Some(shared) if !may_have_writes(node, shared, end) => return,
         Some(shared) => {
             format!("the primary does not have the writes from offset {shared} to {end}")
@@ -55,6 +65,16 @@ pub(super) fn keep_own_writes(
     let settings = node.settings();
     let copies = u64::from(settings.appendonly.get()) + u64::from(!settings.save.get().is_empty());
     kept::save(node, &reason, bytes.saturating_mul(copies));
+}
+
+/// Returns the restore with which this node has started, unless it has reached the primary with the histories `remote`.
+fn take_undone_restore(node: &Node, remote: &Ancestors) -> Option<Restore> {
+    let restore = node.persistence().kept_files().restore.take()?;
+    let mut restored = Ancestors::default();
+    restored.record(restore.replid, restore.offset);
+    // A partial resync changes the ID, and proves that another primary has the restored data.
+    let is_current = node.role().replication().state().history().replid == restore.replid;
+    (is_current && restored.shared_with(remote).is_none()).then_some(restore)
 }
 
 /// Returns whether the rules of lossless mode apply. The writes that they drop were never acknowledged.

@@ -308,6 +308,7 @@ fn load_and_activate(
     let follows = replicates
         || vote.is_voter()
         || cluster.as_ref().is_some_and(cluster::StartupResources::follows);
+    let is_restored_primary = !follows && found.head().is_restored;
     let tail = load_data(node, found, &mut identity, follows, &ready.start)?;
     ready.registry.serve(node);
     // Start the append-only file first, so that it misses nothing in the log.
@@ -315,6 +316,9 @@ fn load_and_activate(
     let handle = replication::start(Arc::clone(node), identity);
     let handle = handle.map_err(StartError::cannot("start replication"))?;
     running.replication = Some(handle);
+    if is_restored_primary {
+        persist::kept::restore::begin(node);
+    }
     if node.settings().is_active_active() {
         let started = peering::Peering::attach(node).start();
         started.map_err(StartError::cannot("start active-active replication"))?;
