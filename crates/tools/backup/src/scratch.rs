@@ -201,6 +201,8 @@ impl ScratchServer {
                 &mut rdb::decompressed(BufReader::new(store::read_file(address)?))?,
                 &mut file,
             )?;
+            // A network volume may report a lost write only now, and not every snapshot has a checksum.
+            file.sync_data()?;
             io::Result::Ok(directory)
         };
         let server = copy().map_err(|error| base::reason(&error));
