@@ -73,8 +73,6 @@ pub struct FileMetadata {
     pub written: Millis,
     /// Unix time of the last write, rename or change of owner. It is never earlier than the file's arrival.
     pub changed: Millis,
-    /// Unix time of the creation, if the file system records it.
-    pub created: Option<Millis>,
     /// The identity of the file.
     pub id: FileId,
 }
@@ -90,6 +88,11 @@ impl FileId {
         FileId(u128::from(inode) << 64 | u128::from(created_ns.unwrap_or(0)))
     }
 
+    /// Returns the inode number.
+    pub fn inode(self) -> u128 {
+        self.0 >> 64
+    }
+
     /// Returns whether no later file can have this ID.
     pub fn is_unique(self) -> bool {
         self.0 << 64 != 0
@@ -100,7 +103,7 @@ impl FileId {
         if self.is_unique() && other.is_unique() {
             self == other
         } else {
-            self.0 >> 64 == other.0 >> 64
+            self.inode() == other.inode()
         }
     }
 }
@@ -272,7 +275,6 @@ impl Disk for SystemDisk {
             bytes: metadata.len(),
             written: unix_time(metadata.mtime(), metadata.mtime_nsec()).map_or(Millis(0), millis),
             changed: unix_time(metadata.ctime(), metadata.ctime_nsec()).map_or(Millis(0), millis),
-            created: created.map(millis),
             id: FileId::new(metadata.ino(), created),
         })
     }
@@ -376,12 +378,11 @@ mod tests {
         let created =
             expected.created().ok().map(|time| time.duration_since(std::time::UNIX_EPOCH).unwrap());
         let found = SystemDisk.metadata(file.path()).unwrap();
-        assert_eq!(found.created, created.map(millis));
         assert_eq!(
             found.id.0,
             u128::from(expected.ino()) << 64 | created.unwrap_or_default().as_nanos()
         );
-        assert_eq!(SystemDisk.metadata(Path::new("/proc/self/stat")).unwrap().created, None);
+        assert!(!SystemDisk.metadata(Path::new("/proc/self/stat")).unwrap().id.is_unique());
     }
 
     #[test]

@@ -67,6 +67,49 @@ fn a_restored_snapshot_is_loaded_and_survives_a_restart() {
     }
 }
 
+/// Returns a snapshot of Redis 7.0 with the snapshot point `point_s`, in which `k` is `saved`.
+fn snapshot_of_redis(point_s: u64) -> Vec<u8> {
+    let fields = b"REDIS0010\xfa\x09redis-ver\x067.0.15\xfa\x05ctime\x0a";
+    [&fields[..], point_s.to_string().as_bytes(), b"\x00\x01k\x05saved\xff", &[0; 8]].concat()
+}
+
+#[test]
+fn a_snapshot_does_not_replace_an_append_only_file_that_redis_has_continued() {
+    const OF_REDIS: &str =
+        "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8\r\nappended\r\n";
+    const OF_A_CRASH: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$8\r\nappended\r\n";
+    // The file is always created long after its snapshot point, so its creation time reveals nothing.
+    for (requests, age_s, expected, preserved) in [
+        (OF_REDIS, 10, "appended", "dump.rdb.kept-"),
+        (OF_REDIS, 1_000, "saved", "appendonlydir.kept-"),
+        (OF_A_CRASH, 10, "saved", "appendonlydir.kept-"),
+        ("", 10, "saved", "appendonlydir.kept-"),
+    ] {
+        let mut server = Server::start(&APPEND_ONLY);
+        let mut client = server.connect();
+        client.call(&["set", "k", "old"]);
+        client.send(b"SHUTDOWN NOSAVE\r\n");
+        assert_eq!(server.code(), Some(0));
+        let dir = server.kill();
+        let now_s = base::clock::unix().0 / 1000;
+        let date = |name: &str, age_s: u64| {
+            let file = File::options().write(true).open(dir.path().join(name)).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(now_s - age_s)).unwrap();
+        };
+        let increment = "appendonlydir/appendonly.aof.1.incr.aof";
+        let log = fs::read_to_string(dir.path().join(increment)).unwrap();
+        fs::write(dir.path().join(increment), log + requests).unwrap();
+        date("redoubt.dump.rdb.note", 100);
+        date("appendonlydir/appendonly.aof.1.base.rdb", 100);
+        date(increment, 0);
+        fs::write(dir.path().join("dump.rdb"), snapshot_of_redis(now_s - age_s)).unwrap();
+        let server = Server::start_in(dir, &APPEND_ONLY).unwrap();
+        let what = format!("{requests:?}, {age_s} s");
+        assert_eq!(get(&mut server.connect(), "k").as_deref(), Some(expected), "{what}");
+        assert!(server.names().iter().any(|name| name.starts_with(preserved)), "{what}");
+    }
+}
+
 #[test]
 fn a_restored_older_append_only_file_is_loaded() {
     let server = Server::start(&APPEND_ONLY);

@@ -8,7 +8,7 @@ use crate::appender::Appender;
 use crate::manifest::{Manifest, ManifestEntry, ManifestError, SUFFIX};
 use base::Millis;
 use base::disk::{Disk, DiskFile, FileMetadata};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -114,37 +114,36 @@ impl Directory {
         written.collect::<io::Result<Vec<Millis>>>().map(|written| written.into_iter().max())
     }
 
-    /// Returns whether the file that was written last ends with requests that have no checksum. Redis leaves it so, but
-    /// Redoubt only if it is killed.
+    /// Returns whether another server seems to have appended to the file that was written last. Redis starts with SELECT
+    /// and writes no checksums. Redoubt leaves that only if it is killed just after a SELECT. O(size of the file).
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn has_unsealed_end(&self) -> io::Result<bool> {
-        /// More than the length of a checksum annotation.
-        const TAIL_BYTES: u64 = 256;
+    pub fn is_continued_by_another(&self) -> io::Result<bool> {
         let mut files = Vec::new();
         for name in self.disk.names(&self.path)? {
             if name.starts_with(&self.name) && !name.ends_with(SUFFIX) {
                 files.push((self.disk.metadata(&self.file(&name))?, name));
             }
         }
-        let Some((metadata, name)) = files.iter().max_by_key(|(metadata, _)| metadata.written)
-        else {
+        let Some((_, name)) = files.iter().max_by_key(|(metadata, _)| metadata.written) else {
             return Ok(false);
         };
         let mut input = io::BufReader::new(self.disk.read_stored(&self.file(name))?);
         // Only Redoubt encrypts files, and a snapshot holds no requests.
-        if !matches!(io::BufRead::fill_buf(&mut input)?.first(), Some(b'*' | b'#')) {
+        if !matches!(input.fill_buf()?.first(), Some(b'*' | b'#')) {
             return Ok(false);
         }
-        io::copy(
-            &mut input.by_ref().take(metadata.bytes.saturating_sub(TAIL_BYTES)),
-            &mut io::sink(),
-        )?;
-        let mut tail = Vec::new();
-        input.read_to_end(&mut tail)?;
-        let last_line = tail.trim_ascii_end().rsplit(|&byte| byte == b'\n').next();
-        Ok(!last_line.is_some_and(|line| line.starts_with(b"#SUM:")))
+        let mut has_unsealed_select = false;
+        for line in input.split(b'\n') {
+            let line = line?;
+            if line.starts_with(b"#SUM:") {
+                has_unsealed_select = false;
+            } else if line == b"SELECT\r" {
+                has_unsealed_select = true;
+            }
+        }
+        Ok(has_unsealed_select)
     }
 
     /// Reads the manifest, or returns `None` if there is no AOF. A single-file AOF from before Redis 7 is moved into

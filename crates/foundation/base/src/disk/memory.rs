@@ -459,7 +459,6 @@ impl Disk for MemoryDisk {
             bytes: content.bytes.len() as u64,
             written: content.written,
             changed: content.written,
-            created: None,
             // No index is reused, so any creation time makes the ID unique.
             id: FileId::new(file as u64 + 1, Some(Duration::from_secs(1))),
         }))

@@ -20,6 +20,7 @@ use persist::append_only::{self, AofTail, load};
 use persist::inventory;
 use persist::snapshot::{Dataset, LoadOptions};
 use rdb::{Fields, LoadError};
+use restored::Arrival;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -79,7 +80,7 @@ pub(crate) enum StartupData {
         file: Box<load::ScannedAof>,
         /// The Unix second up to which the file is loaded, if one is given.
         until: Option<u64>,
-        /// The snapshot has newer data, and is preserved because the next save would replace it.
+        /// The snapshot may have newer data, and is preserved because the next save would replace it.
         spares_snapshot: bool,
     },
 }
@@ -113,13 +114,14 @@ impl StartupData {
         let snapshot = Snapshot::inspect(settings, &**disk)?;
         let directory = append_only::directory(settings, disk);
         let until = start.restore_to;
-        let is_restored = match &snapshot {
+        let arrival = match &snapshot {
             Some(snapshot) if until.is_none() => {
-                restored::is_restored(settings, &directory, &snapshot.fields)
+                restored::arrival(settings, &directory, &snapshot.fields)
                     .map_err(DataError::Origin)?
             }
-            _ => false,
+            _ => Arrival::Earlier,
         };
+        let is_restored = arrival == Arrival::Restore;
         let found = |replaces_file| match &snapshot {
             Some(snapshot) => {
                 let head = DatasetHeader { is_restored, ..snapshot.head() };
@@ -144,6 +146,8 @@ impl StartupData {
             };
         };
         let spares_snapshot = match snapshot.and_then(|snapshot| snapshot.head().history) {
+            // The other server may have run without the append-only file, or the snapshot may be a copy after all.
+            _ if arrival == Arrival::Save => true,
             Some((replid, offset)) if file.histories.contains(&replid) => {
                 file.place.is_some_and(|(_, end)| offset > end)
             }
@@ -313,8 +317,9 @@ fn keep(path: &Path) -> Result<Option<PathBuf>, DataError> {
 
 /// Copies a file to a path that must not exist. An existing path might be the same file, which copying would truncate.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    File::create_new(to)?;
-    fs::copy(from, to).map(drop).inspect_err(|_| {
+    let file = File::create_new(to)?;
+    // A network volume may report a lost write only to the sync, and the original is about to be replaced.
+    fs::copy(from, to).and_then(|_| file.sync_all()).inspect_err(|_| {
         // A partial copy is useless.
         let _ = fs::remove_file(to);
     })
@@ -326,12 +331,12 @@ fn keep_once(path: &Path) -> Result<Option<PathBuf>, DataError> {
     if has_other_names { Ok(None) } else { keep(path) }
 }
 
-/// Preserves a snapshot that is newer than the loaded data.
+/// Preserves a snapshot that may be newer than the loaded data.
 fn spare_snapshot(settings: &Settings) -> Result<(), DataError> {
     let name = settings.dbfilename.string();
     if let Some(preserved) = keep_once(&inventory::snapshot(settings))? {
         tracing::warn!(
-            "{name} has newer data than the append-only file, which 'appendonly yes' loads. It is preserved \
+            "{name} may have newer data than the append-only file, which 'appendonly yes' loads. It is preserved \
              as {}; to load it, stop the server and copy that file to {name}.",
             preserved.display()
         );

@@ -6,15 +6,15 @@
 //! 2. It arrived after the last write to the append-only file, if that is enabled.
 //! 3. It was not saved there by another server, such as Redis.
 //!
-//! The creation time shows where a snapshot was saved. A file system that records none leaves only a narrower test: whether
-//! another server has written the append-only file during the save, so that the snapshot lacks data.
+//! Another server reveals itself by its requests in the append-only file, or by a snapshot that has been in place since its
+//! snapshot point. Creation times are not used, because NFS and other file systems record none.
 //!
 //! In case of doubt, the append-only file is loaded, as in Redis. Unless the snapshot was restored on purpose, the
-//! append-only file contains all of its data and more.
+//! append-only file contains all of its data and more. The snapshot is preserved nevertheless.
 
 use aof::Directory;
 use base::Millis;
-use base::disk::{Disk, FileMetadata, SystemDisk};
+use base::disk::{Disk, SystemDisk};
 use conf::Settings;
 use persist::inventory::{self, Origin};
 use rdb::{Dialect, Fields};
@@ -25,63 +25,49 @@ use std::sync::Arc;
 /// The Redis versions that this and earlier releases write to snapshots.
 const REPORTED_VERSIONS: [&str; 2] = [REDIS_VERSION, "7.4.0"];
 
-/// The times from which a save in this directory is recognized.
-#[derive(Clone, Copy, Debug)]
-struct Times {
-    /// The snapshot file. A copy may have the modification time of the original.
-    file: FileMetadata,
-    /// The second of the snapshot point.
-    point_s: u64,
-    /// The last write of the inventory.
-    noted: Millis,
-    /// The last write of the append-only file.
-    appended: Millis,
+/// The time from the start of the second of the snapshot point within which a small save is complete. A snapshot that arrives
+/// later could just as well be a copy.
+const QUICK_SAVE: Millis = Millis(1_250);
+
+/// How the snapshot came to be in the directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arrival {
+    /// Nothing shows that the snapshot has arrived since the server last ran.
+    Earlier,
+    /// Another server seems to have saved the snapshot there.
+    Save,
+    /// A user has restored the snapshot.
+    Restore,
 }
 
-impl Times {
-    /// Returns whether another server may have saved the snapshot in `directory`'s parent. It would have created the file at
-    /// the snapshot point.
-    fn are_of_save(self, directory: &Directory) -> io::Result<bool> {
-        if self.file.written <= self.appended {
-            return Ok(false);
-        }
-        if let Some(created) = self.file.created {
-            let created_s = created.0 / 1000;
-            return Ok(created > self.noted && (created_s..=created_s + 1).contains(&self.point_s));
-        }
-        let is_overtaken = (self.noted.0 / 1000..=self.appended.0 / 1000).contains(&self.point_s);
-        let is_in_doubt = is_overtaken && directory.has_unsealed_end()?;
-        if is_in_doubt {
-            tracing::warn!(
-                "Loading the AOF in {} instead of the snapshot of another server, which may have been saved next to it. To \
-                 restore the snapshot, stop the server, move that directory away and copy the snapshot again",
-                directory.path().display()
-            );
-        }
-        Ok(is_in_doubt)
-    }
-}
-
-/// Returns whether a user has restored the snapshot, given its metadata `fields` and the append-only file in
-/// `directory`.
+/// Determines how the snapshot has arrived, given its metadata `fields` and the append-only file in `directory`.
 ///
 /// # Errors
-/// Returns an error if the metadata of the files cannot be read.
-pub(super) fn is_restored(
+/// Returns an error if the files cannot be read.
+pub(super) fn arrival(
     settings: &Settings,
     directory: &Directory,
     fields: &Fields,
-) -> io::Result<bool> {
+) -> io::Result<Arrival> {
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let appended = if settings.appendonly.get() { directory.last_written()? } else { None };
-    let appended = appended.unwrap_or_default();
     let file = disk.metadata(&inventory::snapshot(settings))?;
-    if file.changed <= appended || inventory::origin(settings, &disk)? != Origin::External {
-        return Ok(false);
+    if file.changed <= appended.unwrap_or_default()
+        || inventory::origin(settings, &disk)? != Origin::External
+    {
+        return Ok(Arrival::Earlier);
     }
     let noted = disk.metadata(&inventory::path(settings))?.written;
-    let Some(point) = fields.created.filter(|_| is_of_another(fields)) else { return Ok(true) };
-    Ok(!Times { file, point_s: point.0 / 1000, noted, appended }.are_of_save(directory)?)
+    // Another server can only have run in the directory after this one.
+    let is_later = |point: &Millis| point.0 / 1000 >= noted.0 / 1000;
+    let Some(point) = fields.created.filter(is_later).filter(|_| is_of_another(fields)) else {
+        return Ok(Arrival::Restore);
+    };
+    let is_quick_save = file.changed >= point
+        && file.changed.since(point) <= QUICK_SAVE
+        && !inventory::has_listed_inode(settings, &*disk, file.id);
+    let is_save = is_quick_save || appended.is_some() && directory.is_continued_by_another()?;
+    Ok(if is_save { Arrival::Save } else { Arrival::Restore })
 }
 
 /// Returns whether a server other than Redoubt wrote the snapshot. The Redis version that Redoubt reports to clients
@@ -127,51 +113,52 @@ mod tests {
         }
     }
 
-    /// The server exited in second 50, and the append-only file, which contains `log`, was written until second 105.
-    fn is_save(file: FileMetadata, point_s: u64, log: &str) -> bool {
-        let memory = MemoryDisk::default();
-        memory.put(Path::new("/d/appendonlydir/appendonly.aof.1.incr.aof"), log.as_bytes());
-        let settings = Settings::default();
-        settings.dir.set(b"/d"[..].into());
-        let disk: Arc<dyn Disk> = Arc::new(memory);
-        let times = Times { file, point_s, noted: Millis(50_000), appended: Millis(105_000) };
-        times.are_of_save(&persist::append_only::directory(&settings, &disk)).unwrap()
-    }
-
     #[test]
-    fn a_save_of_another_server_is_distinguished_from_a_copy() {
-        // Creation and modification times in milliseconds, for a snapshot point in second 100.
-        for (what, created, written, expected) in [
-            ("a save", 100_400, 109_000, true),
-            ("one that began at the end of the second before", 99_990, 109_000, true),
-            ("a copy", 300_000, 300_100, false),
-            ("a copy with its times", 300_000, 100_500, false),
-            ("a copy made at once, and moved there later", 100_600, 100_601, false),
-            ("a copy over the server's own", 49_000, 300_000, false),
+    fn the_requests_of_another_server_are_distinguished_from_those_of_a_crash() {
+        let select = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
+        let ping = "*1\r\n$4\r\nPING\r\n";
+        let sealed = format!("{select}{ping}#SUM:1a2b3c4d 0 0 {} 7\r\n", "a".repeat(40));
+        for (what, log, expected) in [
+            ("Redis has appended", format!("{sealed}{select}{ping}"), true),
+            ("it has after a crash", format!("{sealed}{ping}{select}{ping}"), true),
+            ("a crash", format!("{sealed}{ping}"), false),
+            ("a shutdown", sealed.clone(), false),
+            ("encryption", format!("\u{1}{select}"), false),
         ] {
-            let file = FileMetadata {
-                created: Some(Millis(created)),
-                written: Millis(written),
-                ..FileMetadata::default()
-            };
-            assert_eq!(is_save(file, 100, ""), expected, "{what}");
+            let memory = MemoryDisk::default();
+            memory.put(Path::new("/d/appendonlydir/appendonly.aof.1.incr.aof"), log.as_bytes());
+            let settings = Settings::default();
+            settings.dir.set(b"/d"[..].into());
+            let disk: Arc<dyn Disk> = Arc::new(memory);
+            let directory = persist::append_only::directory(&settings, &disk);
+            assert_eq!(directory.is_continued_by_another().unwrap(), expected, "{what}");
         }
     }
 
     #[test]
-    fn without_creation_times_no_save_replaces_later_writes() {
-        let requests = "*1\r\n$4\r\nPING\r\n".repeat(100);
-        let sealed = format!("{requests}#SUM:1a2b3c4d 0 0 {} 7\r\n", "a".repeat(40));
-        let continued = format!("{sealed}*1\r\n$4\r\nPING\r\n");
-        for (what, point_s, log, expected) in [
-            ("a save during which Redis has appended", 100, continued.as_str(), true),
-            ("a snapshot that was taken before Redoubt shut down", 100, &sealed, false),
-            ("the same with encryption", 100, "\u{1}encrypted", false),
-            ("an old snapshot", 40, &continued, false),
-            ("a snapshot that is newer than all writes", 106, &continued, false),
+    fn a_snapshot_that_has_been_in_place_since_its_point_is_a_save() {
+        for (what, age, is_renamed, expected) in [
+            ("a save", 0, true, Arrival::Save),
+            ("a copy over the server's own", 0, false, Arrival::Restore),
+            ("a later copy", 2_000, true, Arrival::Restore),
         ] {
-            let file = FileMetadata { written: Millis(109_000), ..FileMetadata::default() };
-            assert_eq!(is_save(file, point_s, log), expected, "{what}");
+            let dir = tempfile::tempdir().unwrap();
+            let settings = Settings::default();
+            settings.dir.set(dir.path().as_os_str().as_encoded_bytes().into());
+            let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
+            let snapshot = inventory::snapshot(&settings);
+            std::fs::write(&snapshot, "own").unwrap();
+            inventory::note(&settings, &disk, None).unwrap();
+            let note = std::fs::File::open(inventory::path(&settings)).unwrap();
+            note.set_modified(std::time::UNIX_EPOCH).unwrap();
+            let target = if is_renamed { dir.path().join("temp-1.rdb") } else { snapshot.clone() };
+            let file = std::fs::File::create(&target).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+            std::fs::rename(target, &snapshot).unwrap();
+            let mut fields = Fields::default();
+            fields.created = Some(Millis(disk.metadata(&snapshot).unwrap().changed.0 - age));
+            let directory = persist::append_only::directory(&settings, &disk);
+            assert_eq!(arrival(&settings, &directory, &fields).unwrap(), expected, "{what}");
         }
     }
 }
