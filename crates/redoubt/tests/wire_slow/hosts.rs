@@ -1,8 +1,13 @@
 //! Hosts with many cores, few descriptors or transparent huge pages.
 
-use crate::support::server::{Server, ask, request};
+use crate::support::forward_rights::replica_of;
+use crate::support::server::{Client, Server, ask, request};
+use crate::support::{cluster, endpoint};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::fs;
+use std::net::TcpStream;
+
+const FULL: &str = "ERR max number of clients reached";
 
 fn start(wrapper: &str, options: &str) -> Server {
     let [wrapper, options] =
@@ -18,26 +23,102 @@ fn status(server: &Server, name: &str) -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
+/// Lowers the open file limit of a running server, so that `free` descriptors remain.
+fn leave_descriptors(server: &Server, free: u64) {
+    let open = fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap().count() as u64;
+    let limit = Some(open + free);
+    let pid = Pid::from_raw(server.pid().cast_signed());
+    prlimit(pid, Resource::Nofile, Rlimit { current: limit, maximum: limit }).unwrap();
+}
+
+/// Returns the clients that the server accepts before it rejects one.
+fn connect_until_full(server: &Server) -> Vec<Client<TcpStream>> {
+    let mut clients = Vec::new();
+    loop {
+        let mut client = server.connect();
+        let reply = ask(&mut client, "ping");
+        if reply != "PONG" {
+            assert_eq!(reply, FULL);
+            return clients;
+        }
+        clients.push(client);
+    }
+}
+
+/// Checks that the server can write a snapshot and a new AOF.
+fn check_saves(admin: &mut Client<TcpStream>) {
+    assert_eq!(ask(admin, "save"), "OK");
+    admin.set("appendonly", "yes");
+    base::poll::until(|| {
+        let info = ask(admin, "info persistence");
+        assert!(info.contains("aof_last_bgrewrite_status:ok"), "{info}");
+        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+    });
+    assert_eq!(ask(admin, "save"), "OK");
+}
+
 #[test]
 fn many_event_loops_leave_descriptors_for_all_clients_and_a_save() {
-    // The second limit is too low for `maxclients`, unless the test may raise it.
-    for limit in ["128:1024", "200:200"] {
+    // The second limit is too low for 150 clients, unless the test may raise it. Each event loop takes up to 3 descriptors.
+    for (limit, served_min) in [("128:1024", 148), ("200:200", 75)] {
         let server = start(
             &format!("prlimit --nofile={limit}"),
             "--io-threads 32 --io-backend auto --maxclients 150",
         );
-        let mut first = server.connect();
-        let info = ask(&mut first, "info clients");
-        let allowed = info.lines().find_map(|line| line.strip_prefix("maxclients:")).unwrap();
-        let allowed: usize = allowed.parse().unwrap();
-        assert!(allowed == 150 || limit == "200:200" && allowed > 32, "{limit}: {allowed}");
-        // The connection that has detected the start may still count.
-        let mut clients: Vec<_> = (2..allowed).map(|_| server.connect()).collect();
-        for client in &mut clients {
-            assert_eq!(ask(client, "ping"), "PONG");
-        }
-        assert_eq!(ask(&mut first, "save"), "OK");
+        let mut admin = server.connect();
+        assert!(ask(&mut admin, "info clients").contains("maxclients:150"), "{limit}");
+        let clients = connect_until_full(&server);
+        assert!(clients.len() >= served_min, "{limit}: {}", clients.len());
+        check_saves(&mut admin);
     }
+}
+
+#[test]
+fn links_to_the_primary_leave_descriptors_for_a_save() {
+    let primary = Server::start(&[]);
+    let replica = replica_of(&primary, &["--replica-forward", "yes", "--io-threads", "16"]);
+    let mut admin = replica.connect();
+    let mut clients: Vec<_> = (0..64).map(|_| replica.connect()).collect();
+    for client in &mut clients {
+        assert_eq!(ask(client, "ping"), "PONG");
+    }
+    leave_descriptors(&replica, 40);
+    // Each watching client needs its own link. Without one, it is disconnected, as if the primary were unreachable.
+    let watches = |client: &mut Client<TcpStream>| {
+        client.send(&request(&["watch", "key"]));
+        let reply = client.try_reply().unwrap();
+        reply.is_some_and(|reply| reply.as_error().is_none())
+    };
+    clients.retain_mut(watches);
+    assert!((1..64).contains(&clients.len()), "{}", clients.len());
+    let others = connect_until_full(&replica);
+    check_saves(&mut admin);
+    replica.wait_for_log("the open file limit");
+    drop(clients);
+    drop(others);
+    base::poll::until(|| ask(&mut admin, "client list type normal").lines().count() == 1);
+    assert_eq!(ask(&mut admin, "set key value"), "OK");
+}
+
+#[test]
+fn links_to_other_shards_leave_descriptors_for_a_save() {
+    let nodes = cluster::primaries(2, &["--io-threads", "16", "--cluster-node-timeout", "2000"]);
+    let server = &nodes[0].server;
+    let port = endpoint::open_endpoint(server);
+    let mut admin = server.connect();
+    let mut clients: Vec<_> = (0..64).map(|_| endpoint::connect(port)).collect();
+    for client in &mut clients {
+        assert_eq!(ask(client, "ping"), "PONG");
+    }
+    leave_descriptors(server, 24);
+    for client in &mut clients {
+        endpoint::send(client, "watch {foo}");
+    }
+    let replies: Vec<_> = clients.iter_mut().map(Client::reply).collect();
+    let errors: Vec<_> = replies.iter().filter_map(|reply| reply.as_error()).collect();
+    assert!((1..64).contains(&errors.len()), "{replies:?}");
+    assert!(errors.iter().all(|error| error.contains("Too many open files")), "{errors:?}");
+    check_saves(&mut admin);
 }
 
 #[test]

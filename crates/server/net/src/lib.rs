@@ -16,6 +16,7 @@ mod listener;
 mod output_queue;
 pub mod peer;
 mod pool;
+pub mod reserve;
 mod slice;
 pub mod wake;
 pub mod watch_set;

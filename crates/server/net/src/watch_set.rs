@@ -1,6 +1,7 @@
 //! A set of sockets that a thread waits for as one descriptor. Unlike with [`wait`](crate::wake::wait) alone, idle sockets
 //! add nothing to the cost of a wait.
 
+use crate::reserve;
 use crate::wake::{Ready, Watch};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
@@ -21,7 +22,9 @@ impl WatchSet {
     /// # Errors
     /// Returns an error if the process has no free descriptor.
     pub fn new() -> io::Result<WatchSet> {
-        Ok(WatchSet(epoll::create(epoll::CreateFlags::CLOEXEC)?))
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        reserve::check(&epoll)?;
+        Ok(WatchSet(epoll))
     }
 
     /// Returns a watch that is readable while a socket of the set is ready.

@@ -2,7 +2,8 @@
 //! and Sentinel links.
 //!
 //! The hard limit is raised as in Redis. The soft limit is raised to the hard one, because no reserve could cover the links
-//! that each event loop opens to each node, or the drivers of its spare threads.
+//! that each event loop opens to each node, or the drivers of its spare threads. If the hard limit is too low for those or for
+//! the event loops, `maxclients` is not lowered by an estimate: [`net::reserve`] refuses connections once descriptors run out.
 //!
 //! A server shares the limit with its embedded sentinel. Both get their full share if the system allows it. Otherwise
 //! the sentinel gets one eighth, and the server's clients get the rest.
@@ -13,7 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Descriptors reserved for files, replicas, listeners and the first [`INCLUDED_LOOPS`] event loops.
 const RESERVED: u64 = 32;
 const INCLUDED_LOOPS: u64 = 2;
-/// Descriptors reserved per further event loop: its waker, its ring, and the epoll instances of its driver and its links.
+/// Descriptors requested per further event loop: its waker, its ring, and the epoll instances of its driver and its links.
 const PER_LOOP: u64 = 4;
 /// Descriptors reserved for a sentinel's links to instances.
 const SENTINEL_LINKS: u64 = 1_000;
@@ -44,8 +45,9 @@ pub(crate) fn of_server(settings: &Settings, loops: usize) -> Shares {
     let clients = settings.maxclients.count();
     let pages = if settings.metrics_port.get() != 0 { PAGES } else { 0 };
     let tier = if settings.has_tier() { engine::tiering::FILES_MAX } else { 0 };
-    let others = pages + tier + (loops as u64).saturating_sub(INCLUDED_LOOPS) * PER_LOOP;
-    let limit = raise(clients + sentinel + others + RESERVED);
+    let others = pages + tier;
+    let for_loops = (loops as u64).saturating_sub(INCLUDED_LOOPS) * PER_LOOP;
+    let limit = raise(clients + sentinel + others + for_loops + RESERVED);
     share(clients, sentinel, limit.saturating_sub(others))
 }
 

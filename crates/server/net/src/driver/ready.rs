@@ -2,6 +2,7 @@
 
 use super::{Driver, Event, SendCompletion};
 use crate::connection::Connection;
+use crate::reserve;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use std::io;
@@ -26,6 +27,8 @@ pub(crate) struct Ready {
 impl Ready {
     pub(crate) fn open() -> io::Result<Ready> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        // A spare thread opens its driver while the server runs.
+        reserve::check(&epoll)?;
         Ok(Ready { epoll, events: Vec::with_capacity(EVENTS_MAX), next: 0 })
     }
 

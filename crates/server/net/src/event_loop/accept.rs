@@ -5,6 +5,7 @@ use super::handle::NewConnection;
 use super::handshakes::HandshakePool;
 use crate::connection::Connection;
 use crate::listener::Listener;
+use crate::reserve;
 use engine::connections::client::{ClientFlag, Origin};
 use engine::{Node, Session};
 use std::io;
@@ -88,6 +89,12 @@ impl LoopState<'_> {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
                 Err(error) => return Err(error),
             };
+            if reserve::check(&socket).is_err() {
+                self.node.connections().clients().rejected.add(1);
+                // Best effort: the peer may be gone.
+                let _ = socket.write(FULL.as_bytes());
+                continue;
+            }
             if listener.is_encrypted() {
                 if let Err(error) = self.start_handshake(socket) {
                     tracing::warn!("Cannot start the TLS handshake with a client: {error}");

@@ -1,6 +1,7 @@
 //! Connects the clients of an event loop to its [forwarder](crate::forwarding).
 
 use super::LoopState;
+use super::accept::FULL;
 use super::batches::execute;
 use super::slow_command::may_be_slow;
 use crate::connection::{Connection, READ_BYTES, Suspension};
@@ -31,6 +32,10 @@ impl LoopState<'_> {
         let node = self.node;
         let slot = pending.slot;
         if self.start_forwarder().is_err() {
+            if let Some(connection) = self.slots[slot].as_ref().filter(|one| one.unsent() == 0) {
+                // Best effort: the peer may be gone.
+                let _ = connection.socket.write(FULL.as_bytes());
+            }
             return self.kill(slot);
         }
         let (Some(connection), Some(forwarder)) =

@@ -12,6 +12,7 @@ use engine::Node;
 use engine::connections::mailbox::Urgency;
 use engine::connections::tracking::{self, flag};
 use engine::forwarding::LinkKind;
+use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -24,6 +25,9 @@ const LIFETIME: Millis = Millis(60_000);
 /// Idle time of a link to the primary. It is short because Sentinel disconnects the clients of a node whose role changes, and
 /// a write that is sent at that moment has an unknown outcome.
 const PRIMARY_IDLE_TIMEOUT: Millis = Millis(50);
+/// How long no link is opened after one has found no descriptor. Each attempt briefly takes one from the
+/// [reserve](crate::reserve), which many event loops could otherwise exhaust together.
+const SHORTAGE_PAUSE: Millis = Millis(10);
 
 /// The forwarding state of an event loop.
 pub(crate) struct Forwarder {
@@ -51,6 +55,8 @@ pub(crate) struct Forwarder {
     pub(super) merges: Merges,
     /// The time before which no further failure is logged.
     pub(super) next_log: Millis,
+    /// The time before which no link is opened.
+    next_open: Millis,
 }
 
 impl Forwarder {
@@ -75,6 +81,7 @@ impl Forwarder {
             last_serial: 0,
             merges: Merges::new(node),
             next_log: now,
+            next_open: Millis(0),
         })
     }
 
@@ -207,7 +214,16 @@ impl Forwarder {
         to: (&HostPort, LinkKind),
         profile: &Arc<Profile>,
     ) -> Result<usize, LinkError> {
-        let link = Box::new(Link::open(node, to, profile, self.now)?);
+        if self.now < self.next_open {
+            return Err(LinkError::Connect(Errno::MFILE.into()));
+        }
+        let opened = Link::open(node, to, profile, self.now);
+        if let Err(LinkError::Connect(error)) = &opened
+            && Errno::from_io_error(error) == Some(Errno::MFILE)
+        {
+            self.next_open = self.now + SHORTAGE_PAUSE;
+        }
+        let link = Box::new(opened?);
         let at = self.free.pop().unwrap_or_else(|| {
             self.links.push(None);
             self.links.len() - 1

@@ -8,6 +8,7 @@ use super::error::LinkError;
 use super::options::LinkOptions;
 use super::resolver::{Lookup, Resolver};
 use crate::addresses::is_missing;
+use crate::reserve;
 use crate::wake::{Ready, Wake, Watch};
 use base::{HostPort, Millis, clock};
 use std::collections::VecDeque;
@@ -80,6 +81,7 @@ impl Dialer {
         if self.sources.is_none() || self.candidates.is_none() {
             let host = if self.sources.is_none() { &self.options.source } else { &self.to.host };
             let wake = Arc::new(Wake::new().map_err(LinkError::Connect)?);
+            reserve::check(&wake).map_err(LinkError::Connect)?;
             let of_resolver = Arc::clone(&wake);
             self.deadline = clock::monotonic() + LOOKUP_TIMEOUT;
             return Ok(Step::Lookup(self.resolver.start(host, move || of_resolver.wake()), wake));
@@ -90,6 +92,7 @@ impl Dialer {
             let sources = self.sources.as_deref().unwrap_or_default();
             match Socket::begin(address, sources, |error| self.warn_of_source(&error.into())) {
                 Ok(socket) => {
+                    reserve::check(&socket).map_err(LinkError::Connect)?;
                     self.deadline = clock::monotonic() + self.options.timeout;
                     let socket = self.encrypt(socket).map_err(LinkError::TlsConfig)?;
                     return Ok(Step::Connect(Arc::new(socket), address.ip()));

@@ -78,6 +78,10 @@ impl<'s> Links<'s> {
     /// Accepts the pending connections of a listener.
     pub(super) fn accept(&mut self, listener: &Listener) {
         while let Ok(socket) = Socket::accept(listener) {
+            if net::reserve::check(&socket).is_err() {
+                // The other node connects again.
+                continue;
+            }
             let addresses = socket.peer().and_then(|peer| Ok((peer.ip(), socket.local()?.ip())));
             let Ok((peer, own)) = addresses else { continue };
             let is_encrypted = listener.is_encrypted();

@@ -36,6 +36,11 @@ impl Driver {
             let listener = usize::try_from(index).ok().and_then(|at| self.listeners.get(at));
             let Some(listener) = listener else { return };
             let Ok(socket) = Socket::accept(listener) else { return };
+            if net::reserve::check(&socket).is_err() {
+                // Best effort: the peer may be gone.
+                let _ = socket.write(b"-ERR max number of clients reached\r\n");
+                continue;
+            }
             let path = listener.path().map(|path| path.display().to_string());
             let is_encrypted = listener.is_encrypted();
             let socket = if is_encrypted { self.options.tls.accept(socket) } else { Ok(socket) };
