@@ -20,20 +20,25 @@
 //! Requires Linux 6.1 (deferred task work). A container may forbid `io_uring`.
 
 mod buffers;
+mod idle;
 mod slot_state;
 
 use super::ready::Ready;
 use super::{Driver, Event, SendCompletion};
 use crate::connection::Connection;
 use crate::output_queue::Chunk;
+use base::clock;
 use buffers::Buffers;
+use idle::{Activity, BUSY_WAIT_MS, POLLED_MAX};
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
+use rustix::event::{PollFd, PollFlags, poll};
 use slot_state::{CANCEL, LINKS, POLL, RECEIVE, SEND, SlotState, WAKE, decode_tag, encode_tag};
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
+use std::time::Duration;
 
 /// The sizes of the submission and completion queues per receive buffer. With all buffers, they take 350 KB in the kernel.
 const SUBMISSIONS_PER_BUFFER: u32 = 4;
@@ -85,6 +90,8 @@ pub(crate) struct Ring {
     queued_sends: Option<usize>,
     /// Keeps the wait for clients from counting as I/O wait of the host, which requires Linux 6.15.
     wait_flags: EnterFlags,
+    /// Present on older kernels, where an idle event loop waits outside the ring instead.
+    activity: Option<Activity>,
     sends: Vec<Option<PendingSend>>,
     free_sends: Vec<usize>,
     /// Events not yet returned to the event loop, each with the generation of its connection.
@@ -125,6 +132,7 @@ impl Ring {
             links: (-1, false),
             queued_sends,
             wait_flags,
+            activity: wait_flags.is_empty().then(Activity::default),
             sends: Vec::new(),
             free_sends: Vec::new(),
             events: VecDeque::new(),
@@ -158,6 +166,70 @@ impl Ring {
             Err(error) if is_transient(&error) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Submits the queued requests, and waits for completions for at most `timeout_ms`.
+    fn enter(&mut self, timeout_ms: u64) -> io::Result<()> {
+        let nanoseconds = u32::try_from(timeout_ms % 1000 * 1_000_000).unwrap_or(0);
+        let timeout = Timespec::new().sec(timeout_ms / 1000).nsec(nanoseconds);
+        let mut arguments = SubmitArgs::new().timespec(&timeout);
+        let queued_sends = self.queued_sends.as_mut().map_or(0, std::mem::take);
+        if queued_sends > 0 && timeout_ms > 0 {
+            arguments = arguments.min_wait_usec(SEND_WAIT_US);
+        }
+        let wanted = if self.has_unreported() { 1 } else { 1 + queued_sends };
+        match self.io.submitter().submit_with_args_and_flags(wanted, &arguments, self.wait_flags) {
+            Err(error) if !is_transient(&error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the event loop has yet to take an event or a completed send.
+    fn has_unreported(&self) -> bool {
+        !self.events.is_empty() || !self.sent.is_empty()
+    }
+
+    /// Like [`Ring::enter`], but outside the ring if the event loop is idle.
+    fn enter_or_poll(&mut self, activity: &mut Activity, timeout_ms: u64) -> io::Result<()> {
+        if activity.is_idle() {
+            let began_us = clock::monotonic_us();
+            self.poll_descriptors(timeout_ms)?;
+            activity.record_wait(clock::monotonic_us().saturating_sub(began_us));
+        } else {
+            self.enter(timeout_ms.min(BUSY_WAIT_MS))?;
+            if self.io.completion().is_empty() {
+                activity.record_timeout();
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits in `poll` for the descriptors that the ring waits for. They stay readable until the next call to the ring, because
+    /// the kernel defers all work to that call.
+    ///
+    /// Deferred work does not wake a poll of the ring's own descriptor, and a registered eventfd can be signaled 20 ms late.
+    fn poll_descriptors(&mut self, timeout_ms: u64) -> io::Result<()> {
+        let armed = self.slots.iter().filter(|state| state.is_armed).map(|state| state.fd);
+        let own = [self.wake, self.links.0, self.epoll.as_raw_fd()];
+        let numbers = armed.chain(own).filter(|number| *number >= 0);
+        let numbers: Vec<RawFd> = numbers.take(POLLED_MAX + 1).collect();
+        if numbers.len() > POLLED_MAX || self.has_sends() {
+            return self.enter(timeout_ms);
+        }
+        self.enter(0)?;
+        if !self.io.completion().is_empty() {
+            return Ok(());
+        }
+        // SAFETY: (1) the descriptor of an armed connection is open, because `forget` or `release` precedes its closing;
+        // (2) the event loop closes its own descriptors only when it no longer waits.
+        #[allow(unsafe_code, reason = "the ring stores only the numbers of the descriptors")]
+        let borrow = |number| unsafe { BorrowedFd::borrow_raw(number) };
+        let watch = |number| PollFd::from_borrowed_fd(borrow(number), PollFlags::IN);
+        let mut watches: Vec<_> = numbers.into_iter().map(watch).collect();
+        let timeout = Duration::from_millis(timeout_ms).try_into().ok();
+        // If the poll fails, the ring must wait, or the event loop would spin.
+        let has_waited = poll(&mut watches, timeout.as_ref()).is_ok();
+        self.enter(if has_waited { 0 } else { timeout_ms })
     }
 
     fn arm(&mut self, slot: usize) {
@@ -342,20 +414,12 @@ impl Driver for Ring {
                     .user_data(encode_tag(LINKS, 0, 0)),
             );
         }
-        let waits = self.events.is_empty() && self.sent.is_empty();
-        let timeout_ms = if waits { timeout_ms } else { 0 };
-        let nanoseconds = u32::try_from(timeout_ms % 1000 * 1_000_000).unwrap_or(0);
-        let timeout = Timespec::new().sec(timeout_ms / 1000).nsec(nanoseconds);
-        let mut arguments = SubmitArgs::new().timespec(&timeout);
-        let queued_sends = self.queued_sends.as_mut().map_or(0, std::mem::take);
-        if queued_sends > 0 && waits && timeout_ms > 0 {
-            arguments = arguments.min_wait_usec(SEND_WAIT_US);
-        }
-        let wanted = if waits { 1 + queued_sends } else { 1 };
-        match self.io.submitter().submit_with_args_and_flags(wanted, &arguments, self.wait_flags) {
-            Ok(_) => {}
-            Err(error) if is_transient(&error) => {}
-            Err(error) => return Err(error),
+        let timeout_ms = if self.has_unreported() { 0 } else { timeout_ms };
+        if let Some(mut activity) = self.activity.take_if(|_| timeout_ms > 0) {
+            self.enter_or_poll(&mut activity, timeout_ms)?;
+            self.activity = Some(activity);
+        } else {
+            self.enter(timeout_ms)?;
         }
         self.reap();
         Ok(())

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::listener::Listeners;
+use crate::wake::Wake;
 use base::Millis;
 use conf::Settings;
 use engine::Session;
@@ -205,4 +206,51 @@ fn the_smallest_ring_serves_more_connections_than_it_has_buffers_or_entries() {
         assert!(buffer < 8 && waiting.remove(&slot), "{buffer} {slot}");
         ring.recycle(buffer);
     }
+}
+
+/// Makes a ring wait as it does before Linux 6.15.
+fn force_old_waits(ring: &mut Ring, wake: &Wake) {
+    ring.wait_flags = EnterFlags::empty();
+    ring.activity = Some(Activity::default());
+    ring.watch_wake(wake.as_fd()).unwrap();
+}
+
+/// Handles events like an event loop, until one is not a wake-up.
+fn next_input(ring: &mut Ring, wake: &Wake) {
+    loop {
+        match ring.next_event() {
+            Some(Event::Wake) => {
+                wake.take();
+            }
+            Some(Event::Received { buffer, .. }) => return ring.recycle(buffer),
+            Some(other) => panic!("{other:?}"),
+            None => ring.wait(90_000).unwrap(),
+        }
+    }
+}
+
+#[test]
+fn an_idle_ring_waits_outside_the_ring_on_old_kernels_and_wakes_for_input() {
+    /// The number of the system call on x86-64, or on the other 64-bit architectures.
+    const PPOLL: &str = if cfg!(target_arch = "x86_64") { "271 " } else { "73 " };
+    let Some((mut ring, _connection, mut peer)) = connected() else { return };
+    let wake = Wake::new().unwrap();
+    force_old_waits(&mut ring, &wake);
+    let path = std::fs::canonicalize("/proc/thread-self/syscall").unwrap();
+    let began = clock::monotonic();
+    for _ in 0..3 {
+        // A busy phase must not hide the idle one after it.
+        while ring.activity.as_ref().unwrap().is_idle() {
+            peer.write_all(b"x").unwrap();
+            next_input(&mut ring, &wake);
+        }
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                base::poll::until(|| std::fs::read_to_string(&path).unwrap().starts_with(PPOLL));
+                peer.write_all(b"x").unwrap();
+            });
+            next_input(&mut ring, &wake);
+        });
+    }
+    assert!(clock::monotonic().since(began) < Millis(90_000), "input did not end the wait");
 }
