@@ -122,6 +122,17 @@ class ObjectStores(Case):
         self.assertEqual(self.restored(STORE)("STRLEN", "k"), 9_000_000)
         self.assertEqual(failures, {"PUT": 0, "GET": 0})
 
+    def test_a_part_is_sent_again_after_the_library_has_given_up(self):
+        bucket, server = self.use(Bucket()), self.server()
+        server("SET", "k", os.urandom(17_000_000))
+        # The library does not retry this response, just as it does not retry the timeout of a large part.
+        failures = [(400, "<Error><Code>RequestTimeout</Code></Error>", {})]
+        bucket.intercept = lambda request: request.query.get("partNumber") == "1" and failures and failures.pop()
+        self.backup("run", STORE, server.address, "--once")
+        parts = sorted(query["partNumber"] for _, _, query, _ in bucket.requests if "partNumber" in query)
+        self.assertEqual(parts, ["1", "1", "2", "3"])
+        self.assertEqual(self.restored(STORE)("STRLEN", "k"), 17_000_000)
+
     def test_a_wrong_endpoint_is_reported_after_a_few_attempts(self):
         self.use(Bucket())
         output = self.backup("list", STORE, code=1, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{free_port()}"})

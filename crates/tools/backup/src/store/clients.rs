@@ -10,6 +10,7 @@ use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
+use object_store::multipart::MultipartStore;
 use object_store::{BackoffConfig, ClientConfigKey, Error, ObjectStore, RetryConfig};
 use std::env;
 use std::io::{self, ErrorKind};
@@ -36,6 +37,8 @@ pub(super) struct Clients {
     pub(super) usual: Arc<dyn ObjectStore>,
     /// The usual client, for listing only the first objects. A store in memory has none.
     pub(super) pages: Option<Arc<dyn PaginatedListStore>>,
+    /// The usual client, for uploading numbered parts.
+    pub(super) parts: Arc<dyn MultipartStore>,
     pub(super) with_checksums: Fallback,
     pub(super) without_bulk_delete: Fallback,
     /// Whether a directory can outlast its objects, as in an Azure account with a hierarchical namespace.
@@ -99,8 +102,9 @@ impl Service {
 }
 
 impl Clients {
-    pub(super) fn new(usual: Arc<dyn ObjectStore>) -> Clients {
+    pub(super) fn new(usual: Arc<impl ObjectStore + MultipartStore>) -> Clients {
         Clients {
+            parts: Arc::clone(&usual) as _,
             usual,
             pages: None,
             with_checksums: Fallback::default(),
@@ -109,7 +113,7 @@ impl Clients {
         }
     }
 
-    fn paginated(client: impl ObjectStore + PaginatedListStore) -> Clients {
+    fn paginated(client: impl ObjectStore + MultipartStore + PaginatedListStore) -> Clients {
         let client = Arc::new(client);
         Clients { pages: Some(Arc::clone(&client) as _), ..Clients::new(client) }
     }

@@ -12,6 +12,7 @@ use super::revision::WriteOnce;
 use super::upload::NewObject;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use std::io::{self, Cursor, Read};
@@ -65,7 +66,7 @@ impl Cloud {
     }
 
     #[cfg(test)]
-    pub(super) fn new(store: Arc<dyn ObjectStore>, prefix: &str) -> Cloud {
+    pub(super) fn new(store: Arc<impl ObjectStore + MultipartStore>, prefix: &str) -> Cloud {
         let brief = Clients::new(Arc::clone(&store));
         Cloud::with_clients(brief, Clients::new(store), prefix, runtime().unwrap())
     }
@@ -90,9 +91,9 @@ impl Cloud {
     }
 
     /// Returns the client for multipart uploads. Writing the lease has shown whether they require checksums.
-    pub(super) fn uploader(&self) -> Result<&dyn ObjectStore, Error> {
+    pub(super) fn uploader(&self) -> Result<Arc<dyn MultipartStore>, Error> {
         let clients = self.clients();
-        clients.with_checksums.client_like(&self.brief.with_checksums, &*clients.usual)
+        clients.with_checksums.client_like(&self.brief.with_checksums, &clients.parts)
     }
 
     /// Writes an object in one request.

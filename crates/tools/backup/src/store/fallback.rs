@@ -6,8 +6,9 @@
 use super::error_reply::failed;
 use object_store::ObjectStore;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::multipart::MultipartStore;
 use std::io::{self, ErrorKind};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// The text before the HTTP status in an error. `object_store` does not export the type that has the status.
 pub(super) const STATUS_PREFIX: &str = "status code: ";
@@ -35,18 +36,21 @@ impl Fallback {
     }
 
     /// Returns the alternative client if `other` has adopted its own, or else the `usual` one.
-    pub(super) fn client_like<'a>(
-        &'a self,
+    pub(super) fn client_like(
+        &self,
         other: &Fallback,
-        usual: &'a dyn ObjectStore,
-    ) -> object_store::Result<&'a dyn ObjectStore> {
+        usual: &Arc<dyn MultipartStore>,
+    ) -> object_store::Result<Arc<dyn MultipartStore>> {
         if let (None, Some(_), Some(builder)) =
             (self.adopted.get(), other.adopted.get(), &self.builder)
         {
             let client = builder.clone().build()?;
             self.adopted.get_or_init(|| client);
         }
-        Ok(self.adopted.get().map_or(usual, |client| client))
+        Ok(match self.adopted.get() {
+            Some(client) => Arc::new(client.clone()),
+            None => Arc::clone(usual),
+        })
     }
 
     /// Runs `request`, and repeats it with the alternative client if that `may_help` with its error.

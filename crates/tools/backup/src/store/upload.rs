@@ -5,10 +5,13 @@
 
 use super::backend::Upload;
 use super::cloud::{CONCURRENCY, Cloud, PART_BYTES};
+use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStoreExt, PutPayloadMut};
+use object_store::{Error, MultipartId, PutPayload, PutPayloadMut};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::mem;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -57,14 +60,51 @@ impl PartSizes {
     }
 }
 
+/// A multipart upload that the service has started.
+#[derive(Clone)]
+struct Multipart {
+    client: Arc<dyn MultipartStore>,
+    path: Path,
+    id: MultipartId,
+}
+
+/// A part that the service has stored.
+struct StoredPart {
+    index: usize,
+    id: PartId,
+}
+
+impl Multipart {
+    async fn start(client: Arc<dyn MultipartStore>, path: &Path) -> Result<Multipart, Error> {
+        let id = client.create_multipart(path).await?;
+        Ok(Multipart { client, path: path.clone(), id })
+    }
+
+    /// Uploads a part, and starts over once if that fails.
+    ///
+    /// The library retries a request only within a fixed time from its start, for which its signature is valid. The transfer
+    /// or the timeout of a large part alone can take longer.
+    async fn put_part(self, index: usize, payload: PutPayload) -> Result<StoredPart, Error> {
+        let put = || self.client.put_part(&self.path, &self.id, index, payload.clone());
+        let id = match put().await {
+            // The other errors, such as a missing permission, are permanent.
+            Err(Error::Generic { .. }) => put().await?,
+            result => result?,
+        };
+        Ok(StoredPart { index, id })
+    }
+}
+
 /// An object that is being uploaded.
 pub(super) struct NewObject {
     path: Path,
     sizes: PartSizes,
     /// The current part.
     buffer: PutPayloadMut,
-    multipart: Option<Box<dyn MultipartUpload>>,
-    in_flight: JoinSet<Result<(), Error>>,
+    multipart: Option<Multipart>,
+    in_flight: JoinSet<Result<StoredPart, Error>>,
+    /// The stored parts, by index.
+    stored: BTreeMap<usize, PartId>,
     cloud: Cloud,
 }
 
@@ -74,7 +114,15 @@ impl NewObject {
         let sizes = PartSizes::new(size_hint.unwrap_or(UNKNOWN_BYTES).max(2 * known_bytes));
         let buffer = PutPayloadMut::new();
         let in_flight = JoinSet::new();
-        NewObject { path, sizes, buffer, multipart: None, in_flight, cloud }
+        NewObject {
+            path,
+            sizes,
+            buffer,
+            multipart: None,
+            in_flight,
+            stored: BTreeMap::new(),
+            cloud,
+        }
     }
 
     /// Starts uploading the current part.
@@ -82,13 +130,14 @@ impl NewObject {
         self.wait_for_parts(
             (IN_FLIGHT_BYTES_MAX / self.sizes.current()).clamp(1, CONCURRENCY) - 1,
         )?;
-        let NewObject { path, sizes, buffer, multipart, in_flight, cloud } = self;
+        let NewObject { path, sizes, buffer, multipart, in_flight, stored, cloud } = self;
+        let index = stored.len() + in_flight.len();
         cloud.wait(async {
             let multipart = match multipart {
                 Some(multipart) => multipart,
-                None => multipart.insert(cloud.uploader()?.put_multipart(path).await?),
+                None => multipart.insert(Multipart::start(cloud.uploader()?, path).await?),
             };
-            in_flight.spawn(multipart.put_part(mem::take(buffer).freeze()));
+            in_flight.spawn(multipart.clone().put_part(index, mem::take(buffer).freeze()));
             Ok(())
         })?;
         sizes.advance();
@@ -104,7 +153,8 @@ impl NewObject {
             while self.in_flight.len() > count
                 && let Some(result) = self.in_flight.join_next().await
             {
-                result??;
+                let part = result??;
+                self.stored.insert(part.index, part.id);
             }
             Ok(())
         })
@@ -136,8 +186,13 @@ impl Upload for NewObject {
         }
         self.send_part()?;
         self.wait_for_parts(0)?;
-        if let Some(multipart) = &mut self.multipart {
-            self.cloud.wait(multipart.complete())?;
+        // A caller may have ignored a failed write.
+        if self.stored.len() as u64 != self.sizes.count {
+            return Err(io::Error::other("a part of the upload has failed"));
+        }
+        if let Some(Multipart { client, path, id }) = &self.multipart {
+            let parts = mem::take(&mut self.stored).into_values().collect();
+            self.cloud.wait(client.complete_multipart(path, id, parts))?;
         }
         self.multipart = None;
         Ok(())
@@ -146,11 +201,12 @@ impl Upload for NewObject {
 
 impl Drop for NewObject {
     fn drop(&mut self) {
-        if let Some(mut multipart) = self.multipart.take() {
+        if let Some(Multipart { client, path, id }) = self.multipart.take() {
             // Parts that remain are not an object; the bucket's lifecycle rules remove them.
             let _ = self.cloud.wait(async {
                 self.in_flight.shutdown().await;
-                tokio::time::timeout(ABORT_TIMEOUT, multipart.abort()).await.unwrap_or(Ok(()))
+                let abort = client.abort_multipart(&path, &id);
+                tokio::time::timeout(ABORT_TIMEOUT, abort).await.unwrap_or(Ok(()))
             });
         }
     }
@@ -161,7 +217,6 @@ mod tests {
     use super::*;
     use crate::store::Store;
     use object_store::memory::InMemory;
-    use std::sync::Arc;
 
     #[test]
     fn terabytes_fit_the_limits_of_s3_with_any_estimate() {
