@@ -238,6 +238,27 @@
                         "description": "A deprecated name of path. Change class: live.",
                         "type": "string"
                       },
+                      "googleCredentials": {
+                        "description": "A credentials file for Google Cloud Storage, such as the configuration of workload identity federation. Change class: live.",
+                        "properties": {
+                          "key": {
+                            "description": "The key in the secret. The default is \"credentials.json\". Change class: live.",
+                            "type": "string"
+                          },
+                          "secret": {
+                            "description": "The name of a secret in this namespace. Change class: live.",
+                            "type": "string"
+                          },
+                          "tokenAudience": {
+                            "description": "Mounts a token of the pod's service account with this audience at /var/run/service-account/token, for federation. Change class: live.",
+                            "type": "string"
+                          }
+                        },
+                        "required": [
+                          "secret"
+                        ],
+                        "type": "object"
+                      },
                       "keep": {
                         "description": "A deprecated name of retention. Change class: live.",
                         "pattern": "^[0-9]+[smhd]$",
@@ -603,6 +624,27 @@
                       "folder": {
                         "description": "A deprecated name of path. Change class: immutable.",
                         "type": "string"
+                      },
+                      "googleCredentials": {
+                        "description": "A credentials file for Google Cloud Storage, such as the configuration of workload identity federation. Change class: immutable.",
+                        "properties": {
+                          "key": {
+                            "description": "The key in the secret. The default is \"credentials.json\". Change class: immutable.",
+                            "type": "string"
+                          },
+                          "secret": {
+                            "description": "The name of a secret in this namespace. Change class: immutable.",
+                            "type": "string"
+                          },
+                          "tokenAudience": {
+                            "description": "Mounts a token of the pod's service account with this audience at /var/run/service-account/token, for federation. Change class: immutable.",
+                            "type": "string"
+                          }
+                        },
+                        "required": [
+                          "secret"
+                        ],
+                        "type": "object"
                       },
                       "passphrase": {
                         "description": "The passphrase or age identity that encrypts the backups. The default key is \"passphrase\". Change class: immutable.",

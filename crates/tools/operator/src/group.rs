@@ -115,6 +115,15 @@ pub struct Tls {
     pub is_made: bool,
 }
 
+/// A Google credentials file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GoogleCredentials {
+    /// The key of a secret that contains the file.
+    pub file: SecretKey,
+    /// The audience of the service account token to which the file refers, if it does.
+    pub token_audience: Option<String>,
+}
+
 /// The location of backups.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Store {
@@ -124,6 +133,8 @@ pub struct Store {
     pub claim: Option<String>,
     /// The secret whose keys become environment variables with the store's credentials.
     pub access: Option<String>,
+    /// The credentials file for Google Cloud Storage.
+    pub google: Option<GoogleCredentials>,
     /// The CA certificate of the object store.
     pub authority: Option<SecretKey>,
     /// The passphrase that encrypts the backups.
@@ -137,6 +148,11 @@ pub struct Store {
 }
 
 impl Store {
+    /// Returns the files that the backup process reads only at its start, to connect to the store.
+    pub fn credential_files(&self) -> impl Iterator<Item = &SecretKey> {
+        self.authority.iter().chain(self.google.iter().map(|google| &google.file))
+    }
+
     /// Returns the URL, or the PVC and its directory.
     pub fn location(&self) -> String {
         self.claim.iter().fold(self.place.clone(), |path, claim| format!("pvc/{claim}/{path}"))

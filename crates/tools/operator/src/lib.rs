@@ -6,6 +6,7 @@
 pub mod annotations;
 pub mod consent;
 pub mod controller;
+mod deadline;
 pub mod facts;
 pub mod group;
 pub mod instance;

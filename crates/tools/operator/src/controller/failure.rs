@@ -1,7 +1,6 @@
 //! Errors that end a reconciliation round early. Most are transient, and the next round plans again.
 
-use std::error::Error as _;
-use std::iter;
+use crate::deadline;
 use thiserror::Error;
 
 /// The cause of a failed reconciliation round.
@@ -32,15 +31,7 @@ fn describe(error: &kube::Error) -> String {
         kube::Error::Api(status) => {
             format!("the API server rejected a request: {}", status.message)
         }
-        other => {
-            // The text of the HTTP client's error omits the cause, such as a timeout.
-            let causes = iter::successors(other.source(), |&cause| cause.source());
-            let text = format!("cannot reach the API server: {other}");
-            match causes.last().map(ToString::to_string) {
-                Some(cause) if !text.contains(&cause) => format!("{text}: {cause}"),
-                _ => text,
-            }
-        }
+        other => format!("cannot reach the API server: {}", deadline::with_cause(other)),
     }
 }
 

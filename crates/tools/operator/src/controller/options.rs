@@ -1,6 +1,7 @@
 //! The command line of `redoubt-operator run`.
 
 use super::{Operator, log};
+use crate::deadline::{self, REQUEST_TIMEOUT};
 use crate::kinds::KINDS;
 use clap::{Command, CommandFactory, FromArgMatches, Parser};
 use kube::{Client, Config};
@@ -16,8 +17,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const DESCRIPTION: &str = "Run the operator, which reconciles Redoubt groups. Several operators can run; they elect a leader.";
 
-/// How long a request may receive no data. The API server ends a request after 60 s, so a longer wait is a dead connection.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 /// How long a watch, or the list before it, may receive no data. The API server ends a watch after 290 s.
 const WATCH_TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -129,14 +128,11 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns a client whose requests fail after `timeout` without data. By default, they would wait forever.
+/// Returns a client whose requests fail after `timeout` without data.
 fn connect(mut config: Config, timeout: Duration) -> Result<Client, kube::Error> {
     // An eviction blocked by a disruption budget also returns 429, which must not delay the round with retries.
     config.default_retry = false;
-    config.read_timeout = Some(timeout);
-    config.write_timeout = Some(timeout);
-    // Otherwise the time that a connection was idle counts against its next request.
-    config.reset_reader_on_write = true;
+    deadline::set(&mut config, timeout);
     Client::try_from(config)
 }
 

@@ -55,8 +55,21 @@ impl Operator {
                  that object, or let the operator adopt it with the label {MANAGED_BY}={MANAGER}"
             )));
         }
-        self.writer.apply(object).await
+        self.writer.apply(object).await.map_err(|failure| explain_name(failure, &name))
     }
+}
+
+/// Adds the remedy if the API server has rejected a Service because its name starts with a digit. The rule depends on the
+/// version and the feature gates of the cluster, so only the response shows whether it applies.
+fn explain_name(failure: Failure, name: &str) -> Failure {
+    let starts_with_digit = name.starts_with(|first: char| first.is_ascii_digit());
+    if !starts_with_digit || !failure.to_string().contains("DNS-1035") {
+        return failure;
+    }
+    Failure::Manifest(format!(
+        "cannot create the Service {name}: this Kubernetes cluster requires its name to start with a letter. Recreate the \
+         manifest with a name that starts with a letter, or upgrade to Kubernetes 1.36"
+    ))
 }
 
 fn is_identity(object: &DynamicObject) -> bool {
@@ -86,6 +99,21 @@ mod tests {
     use super::*;
     use crate::samples::own;
     use serde_json::json;
+
+    #[test]
+    fn a_rejected_leading_digit_is_explained() {
+        let invalid = "metadata.name: Invalid value: a DNS-1035 label must consist of lower case alphanumeric characters";
+        for (name, message, expected) in [
+            ("1shop", invalid, "NotServed"),
+            ("Shop", invalid, "RequestRejected"),
+            ("1shop", "spec.type: Unsupported value", "RequestRejected"),
+        ] {
+            let status = json!({ "code": 422, "message": message });
+            let error = kube::Error::Api(serde_json::from_value(status).unwrap());
+            let failure = explain_name(error.into(), name);
+            assert_eq!(failure.reason(), Some(expected), "{failure}");
+        }
+    }
 
     #[test]
     fn only_objects_of_the_manifest_are_replaced() {

@@ -138,7 +138,7 @@ fn remote_credentials(group: &Group) -> Vec<(&String, Option<&String>)> {
     if let Some(Backups { store, .. }) = &group.backups {
         all.extend(store.access.iter().map(|secret| (secret, None)));
         all.extend(
-            store.authority.iter().chain(&store.passphrase).map(|at| (&at.secret, Some(&at.key))),
+            store.credential_files().chain(&store.passphrase).map(|at| (&at.secret, Some(&at.key))),
         );
     }
     all
@@ -155,9 +155,9 @@ pub async fn backup_credentials(
     let Some(Backups { store, .. }) = &group.backups else { return Ok(None) };
     let api: Api<Secret> = Api::namespaced(writer.client.clone(), &group.owner.namespace);
     let access = store.access.iter().map(|secret| (secret, None));
-    let authority = store.authority.iter().map(|at| (&at.secret, Some(&at.key)));
+    let files = store.credential_files().map(|at| (&at.secret, Some(&at.key)));
     let mut contents = Vec::new();
-    for (name, key) in access.chain(authority) {
+    for (name, key) in access.chain(files) {
         let secret = api.get_opt(name).await?.unwrap_or_default();
         let mut data = secret.data.unwrap_or_default();
         data.retain(|name, _| key.is_none_or(|key| key == name));

@@ -295,6 +295,18 @@ pub struct SecretKey {
     pub key: Option<String>,
 }
 
+/// A Google credentials file in a secret.
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct GoogleCredentials {
+    /// The name of a secret in this namespace.
+    pub secret: String,
+    /// The key in the secret. The default is "credentials.json".
+    pub key: Option<String>,
+    /// Mounts a token of the pod's service account with this audience at /var/run/service-account/token, for federation.
+    pub token_audience: Option<String>,
+}
+
 /// The location of backups, and the pod that accesses it.
 #[derive(Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -314,6 +326,8 @@ pub struct Store {
     pub credentials_secret: Option<String>,
     /// A deprecated name of credentialsSecret.
     pub access: Option<String>,
+    /// A credentials file for Google Cloud Storage, such as the configuration of workload identity federation.
+    pub google_credentials: Option<GoogleCredentials>,
     /// The CA certificates for the object store. Required for HTTPS, because the image has none. The default key is "ca.crt".
     pub ca_secret: Option<SecretKey>,
     /// A deprecated name of caSecret.

@@ -4,7 +4,7 @@ use super::cluster::{given, secret_key};
 use super::fields::Fields;
 use super::{ManifestError, api};
 use crate::group::window::minute_of_day;
-use crate::group::{Backups, Owner, Restore, Store};
+use crate::group::{Backups, GoogleCredentials, Owner, Restore, Store};
 
 /// The URL schemes of object stores.
 const SCHEMES: [&str; 3] = ["s3://", "az://", "gs://"];
@@ -87,12 +87,19 @@ fn store(
         place,
         claim,
         access: given(access),
+        google: store.google_credentials.map(google_credentials),
         authority: authority.map(|key| secret_key(key, "ca.crt")),
         passphrase: store.passphrase.map(|key| secret_key(key, "passphrase")),
         service_account: given(store.service_account_name),
         pod_labels: store.pod_labels.unwrap_or_default(),
         resources: store.resources,
     })
+}
+
+fn google_credentials(source: api::GoogleCredentials) -> GoogleCredentials {
+    let api::GoogleCredentials { secret, key, token_audience } = source;
+    let file = secret_key(api::SecretKey { secret, key }, "credentials.json");
+    GoogleCredentials { file, token_audience: given(token_audience) }
 }
 
 /// Returns the name and value of whichever is set of a field and its deprecated name.

@@ -2,6 +2,7 @@
 
 use super::options::GroupLocator;
 use crate::annotations::FENCED;
+use crate::deadline::{self, REQUEST_TIMEOUT};
 use crate::facts::{AGENT_PORT, Report};
 use crate::kinds::{KINDS, Kind};
 use http::Request;
@@ -42,7 +43,7 @@ impl GroupHandle {
     /// # Errors
     /// Returns a message if a request fails, the group does not exist, or the name is ambiguous.
     pub(super) async fn find(locator: &GroupLocator) -> Result<GroupHandle, String> {
-        let (client, namespace) = connect(locator).await?;
+        let (client, namespace) = connect(locator, REQUEST_TIMEOUT).await?;
         let (kind, name) = locator.name.split_once('/').unwrap_or(("", &locator.name));
         let kind = kind.to_lowercase();
         let is_meant = |known: &&Kind| {
@@ -120,8 +121,8 @@ pub(super) fn fenced(object: &DynamicObject) -> Vec<String> {
     pods.split(',').map(str::trim).filter(|pod| !pod.is_empty()).map(str::to_owned).collect()
 }
 
-/// Returns a client and the namespace to use.
-async fn connect(locator: &GroupLocator) -> Result<(Client, String), String> {
+/// Returns a client whose requests fail after `timeout` without data, and the namespace to use.
+async fn connect(locator: &GroupLocator, timeout: Duration) -> Result<(Client, String), String> {
     let options = KubeConfigOptions { context: locator.context.clone(), ..Default::default() };
     let config = match &locator.kubeconfig {
         Some(path) => {
@@ -130,7 +131,8 @@ async fn connect(locator: &GroupLocator) -> Result<(Client, String), String> {
         }
         None => Config::from_kubeconfig(&options).await,
     };
-    let config = config.map_err(|error| error.to_string())?;
+    let mut config = config.map_err(|error| error.to_string())?;
+    deadline::set(&mut config, timeout);
     let namespace = locator.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
     Ok((Client::try_from(config).map_err(error_message)?, namespace))
 }
@@ -170,6 +172,32 @@ async fn member(client: Client, pod: Pod) -> Member {
 pub(super) fn error_message(error: kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message,
-        other => other.to_string(),
+        other => deadline::with_cause(&other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn a_request_without_a_response_fails() {
+        // The kernel accepts the connection, which is never read.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = format!("http://{}", listener.local_addr().unwrap());
+        let kubeconfig = json!({
+            "current-context": "a",
+            "contexts": [{ "name": "a", "context": { "cluster": "a" } }],
+            "clusters": [{ "name": "a", "cluster": { "server": server } }],
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, kubeconfig.to_string()).unwrap();
+        let kubeconfig = Some(file.path().to_owned());
+        let locator = GroupLocator { kubeconfig, ..GroupLocator::default() };
+        let (client, _) = connect(&locator, Duration::from_millis(50)).await.unwrap();
+        let result = tokio::time::timeout(Duration::from_mins(1), client.apiserver_version()).await;
+        let text = error_message(result.expect("the request has a deadline").unwrap_err());
+        assert!(text.ends_with("timed out"), "{text}");
     }
 }

@@ -9,11 +9,12 @@ use super::pod::{
 };
 use super::{metadata, object};
 use crate::facts::{AGENT_PORT, DATA_DIR, INTERNAL_DIR, INTERNAL_USER, SENTINEL_PORT, TLS_DIR};
-use crate::group::{Group, Labels, SecretKey, Store};
+use crate::group::{GoogleCredentials, Group, Labels, SecretKey, Store};
 use k8s_openapi::api::core::v1::{
     Container, ContainerPort, EmptyDirVolumeSource, EnvFromSource, EnvVar, KeyToPath,
-    PersistentVolumeClaimVolumeSource, Pod, PodSpec, ResourceRequirements, SecretEnvSource,
-    SecretVolumeSource, Volume, VolumeMount,
+    PersistentVolumeClaimVolumeSource, Pod, PodSpec, ProjectedVolumeSource, ResourceRequirements,
+    SecretEnvSource, SecretVolumeSource, ServiceAccountTokenProjection, Volume, VolumeMount,
+    VolumeProjection,
 };
 use kube::ResourceExt;
 use kube::core::DynamicObject;
@@ -24,6 +25,8 @@ use sha2::{Digest, Sha256};
 pub const CREDENTIALS: &str = "redoubt.io/credentials";
 /// The mount path of a PVC with backups.
 const BACKUP_DIR: &str = "/backups";
+/// The directory of the service account token for federation, as in Google's instructions.
+const TOKEN_DIR: &str = "/var/run/service-account";
 /// The directory in which a backup is unpacked.
 const SCRATCH: &str = "/tmp";
 /// The annotation with the [`restore_settings`] of a pod whose init container restores a backup.
@@ -114,7 +117,9 @@ fn owner_variables(group: &Group) -> [EnvVar; 2] {
 
 /// Returns the hash of the restore settings, if the manifest has any.
 pub fn restore_settings(group: &Group) -> Option<String> {
-    let digest = Sha256::digest(format!("{:?}", group.restore.as_ref()?));
+    // Earlier releases lack this field. A different hash would restart a restore that one of them has started.
+    let settings = format!("{:?}", group.restore.as_ref()?).replace(" google: None,", "");
+    let digest = Sha256::digest(settings);
     Some(format!("{:016x}", u64::from_be_bytes(*digest.first_chunk()?)))
 }
 
@@ -297,7 +302,37 @@ fn store_container(
         let variable = EnvVar { name: "SSL_CERT_FILE".into(), value: Some(path), value_from: None };
         container.env.get_or_insert_default().push(variable);
     }
+    if let Some(google) = &store.google {
+        mount_google(&mut container, &mut volumes, google);
+    }
     (container, volumes)
+}
+
+/// Mounts a Google credentials file, and the token that it exchanges. The kubelet rotates the token.
+fn mount_google(container: &mut Container, volumes: &mut Vec<Volume>, google: &GoogleCredentials) {
+    let path = mount_key(container, volumes, &google.file, "google-credentials");
+    let name = "GOOGLE_APPLICATION_CREDENTIALS".to_owned();
+    container.env.get_or_insert_default().push(EnvVar {
+        name,
+        value: Some(path),
+        value_from: None,
+    });
+    if let Some(audience) = &google.token_audience {
+        let token = ServiceAccountTokenProjection {
+            audience: Some(audience.clone()),
+            path: "token".to_owned(),
+            expiration_seconds: None,
+        };
+        let source =
+            VolumeProjection { service_account_token: Some(token), ..VolumeProjection::default() };
+        let projected = ProjectedVolumeSource {
+            sources: Some(vec![source]),
+            ..ProjectedVolumeSource::default()
+        };
+        let name = "google-token".to_owned();
+        let volume = Volume { name, projected: Some(projected), ..Volume::default() };
+        mount(container, volumes, volume, TOKEN_DIR);
+    }
 }
 
 /// Mounts a key of a secret and returns the path of the file.

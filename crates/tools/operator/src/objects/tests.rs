@@ -72,6 +72,24 @@ fn every_accepted_name_yields_valid_and_distinct_services() {
 }
 
 #[test]
+fn the_backup_pod_gets_a_google_credentials_file_and_its_token() {
+    let spec = "{backup: {store: 'gs://b/shop', googleCredentials: {secret: federation, tokenAudience: pool}}}";
+    let group = own(spec).unwrap();
+    assert!(group.unserved.is_empty(), "{:?}", group.unserved);
+    let deployment = of_kind(&group, "Deployment").remove(0);
+    let pod = &deployment.data["spec"]["template"]["spec"];
+    let container = &pod["containers"][0];
+    assert_eq!(container["env"][0]["name"], "GOOGLE_APPLICATION_CREDENTIALS");
+    assert_eq!(container["env"][0]["value"], "/etc/redoubt/google-credentials/google-credentials");
+    assert_eq!(pod["volumes"][0]["secret"]["secretName"], "federation");
+    assert_eq!(pod["volumes"][0]["secret"]["items"][0]["key"], "credentials.json");
+    let token = &pod["volumes"][1]["projected"]["sources"][0]["serviceAccountToken"];
+    assert_eq!(*token, serde_json::json!({ "audience": "pool", "path": "token" }));
+    assert_eq!(container["volumeMounts"][1]["mountPath"], "/var/run/service-account");
+    assert_eq!(group.backups.unwrap().store.credential_files().count(), 1);
+}
+
+#[test]
 fn new_credentials_change_the_template_of_the_backup_pod() {
     let mut group = own("{backup: {store: 's3://b/shop', credentialsSecret: keys}}").unwrap();
     let without = of_kind(&group, "Deployment").remove(0);
