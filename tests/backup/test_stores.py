@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import time
+import urllib.request
 
 from harness import REDOUBT, Case, free_port, wait_for
 from mocks import Bucket, Container, Issuer, Redirect
@@ -254,6 +255,56 @@ class WriteOnceBuckets(Case):
         self.assertIn("cannot write key.age", self.backup("rekey", STORE, *new_key, *key, code=1))
         for _ in range(2):
             self.backup("verify", STORE, *key)
+
+
+class DeletedObjects(Case):
+    """Objects that a lifecycle rule or an operator deletes."""
+
+    def test_a_missing_snapshot_is_reported_and_replaced(self):
+        server = self.server()
+        self.backup("run", "store", server.address, "--once")
+        next(self.directory.glob("store/*/snapshot.rdb")).unlink()
+        self.assertIn("snapshot.rdb is missing", self.backup("list", "store"))
+        self.assertIn("snapshot.rdb is missing", self.backup("sync", "store", server.address, "--wait", "0s", code=1))
+        process = self.run_backup("store", server)
+        server("SET", "k", "v")
+        self.backup("sync", "store", server.address)
+        max(self.directory.glob("store/*/snapshot.rdb")).unlink()
+        self.backup("sync", "store", server.address)
+        self.assertIn("Cannot continue the backup", process.log())
+        self.assertEqual(self.restored("store")("GET", "k"), "v")
+
+    def test_an_emptied_bucket_is_not_ready_until_it_can_be_restored(self):
+        bucket, server, port = self.use(Bucket()), self.server(), free_port()
+        self.env["REDOUBT_BACKUP_OWNER"] = "shop"
+        key = "--key-file", self.file("key", "passphrase")
+        server("SET", "k", "v")
+        self.run_backup(STORE, server, "--listen", port, *key)
+
+        def status():
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/status") as response:
+                return response.read().decode()
+
+        bucket.intercept = lambda request: request.route.endswith(".rdb") and (403, "", {})
+        with bucket.lock:
+            bucket.objects.clear()
+        wait_for("the loss", lambda: '"backup":"","kept_until":0' in status())
+        bucket.intercept = lambda request: None
+        wait_for("a new backup", lambda: '"backup":""' not in status())
+        self.assertEqual(self.restored(STORE, *key)("GET", "k"), "v")
+        self.assertIn("prefix/owner", bucket.objects)
+
+    def test_a_cluster_gets_its_slot_maps_back(self):
+        node, target = self.server("--cluster-enabled", "yes", "--cluster-port", free_port()), self.server()
+        node("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        wait_for("the cluster", lambda: "cluster_state:ok" in node("CLUSTER", "INFO"))
+        node("SET", "k", "v")
+        self.run_backup("store", node)
+        wait_for("both slot maps", lambda: len(list(self.directory.glob("store/slots/*Z"))) > 1)
+        (self.directory / "store").rename(self.directory / "moved")
+        self.backup("sync", "store", node.address)
+        self.backup("restore", "store", target.address)
+        self.assertEqual(target("GET", "k"), "v")
 
 
 class Directories(Case):

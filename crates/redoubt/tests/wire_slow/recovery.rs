@@ -157,7 +157,7 @@ fn a_missing_or_damaged_object_fails_verify_and_restore_and_deletes_nothing() {
         failure(&["verify"], site.store.path());
         failure(&["restore", &site.address, "--flush"], site.store.path());
         assert_eq!(site.server.connect().call(&["get", "n"]).as_text().unwrap(), "3");
-        assert_eq!(site.backup(&["list"]).contains("is missing"), is_missing && *path != snapshot);
+        assert_eq!(site.backup(&["list"]).contains("is missing"), is_missing);
         fs::write(path, original).unwrap();
     }
     assert!(site.backup(&["verify"]).contains(": 1 keys"));

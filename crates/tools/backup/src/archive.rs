@@ -26,7 +26,7 @@ use std::{fmt, io};
 pub(crate) const SNAPSHOT: &str = "snapshot.rdb";
 pub(crate) const DESCRIPTION: &str = "backup";
 pub(crate) const POSITION: &str = crate::naming::POSITION;
-/// How often a log with a missing segment is listed: a listing that overlaps a compaction can miss segments.
+/// How often a backup with a missing object is listed: a listing that overlaps a compaction can miss segments.
 const LISTINGS_MAX: usize = 3;
 
 /// The names of all backups, including incomplete ones, oldest first.
@@ -128,7 +128,7 @@ impl Gap {
     }
 }
 
-/// The objects of a backup's log.
+/// The objects of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     /// All segments, by their first offset.
@@ -136,6 +136,7 @@ pub(crate) struct Index {
     pub(crate) gaps: Vec<Gap>,
     /// The last replication ID that a `history` object names.
     legacy_replid: Option<RunId>,
+    has_snapshot: bool,
 }
 
 impl Index {
@@ -150,6 +151,7 @@ impl Index {
             segments,
             gaps: objects.iter().filter_map(|name| Gap::parse(name)).collect(),
             legacy_replid: history.and_then(|(_, replid)| RunId::parse(replid.as_bytes())),
+            has_snapshot: objects.iter().any(|name| name == SNAPSHOT),
         })
     }
 
@@ -174,6 +176,8 @@ impl Index {
 pub(crate) struct Backup {
     pub(crate) name: String,
     pub(crate) snapshot: Snapshot,
+    /// Whether the object that `snapshot` describes exists.
+    pub(crate) has_snapshot: bool,
     /// The segments that follow the snapshot without a missing byte.
     pub(crate) segments: Vec<Segment>,
     /// The end of `segments`, and the last time that can be restored.
@@ -193,7 +197,7 @@ impl Backup {
         let mut backup = None;
         for _ in 0..LISTINGS_MAX {
             let listed = Backup::new(name, snapshot, position, Index::load(&directory)?);
-            if backup.insert(listed).resumes_at.is_none() {
+            if backup.insert(listed).damage().is_none() {
                 break;
             }
         }
@@ -221,6 +225,7 @@ impl Backup {
         Backup {
             name: name.to_owned(),
             snapshot,
+            has_snapshot: index.has_snapshot,
             segments,
             end,
             resumes_at,
@@ -233,8 +238,16 @@ impl Backup {
         [next.snapshot.position.replid, next.end.replid].contains(&self.end.replid)
     }
 
-    /// Describes the missing part of the log, if there is one.
+    /// Describes the missing object, if there is one.
     pub(crate) fn damage(&self) -> Option<String> {
+        if self.has_snapshot {
+            return self.log_damage();
+        }
+        Some(format!("lost snapshot: {SNAPSHOT} is missing"))
+    }
+
+    /// Describes the missing part of the log, if there is one.
+    pub(crate) fn log_damage(&self) -> Option<String> {
         let from = self.end.offset;
         let to = self.resumes_at?;
         let time = time::millis(self.end.time);

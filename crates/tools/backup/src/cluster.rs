@@ -9,6 +9,7 @@ mod own_view;
 mod watcher;
 
 use crate::archive;
+use crate::integrity;
 use crate::maps::{self, Map, ShardSlots};
 use crate::naming;
 use crate::options::Run;
@@ -206,6 +207,7 @@ pub(crate) fn run(store: &Store, job: Job<'_>, stops: &AtomicBool) -> Result<(),
             maps,
             last_poll: None,
             last_pruned: Millis(0),
+            last_checked: clock::monotonic(),
             progress: None,
         };
         let result = coordinator.back_up(stops);
@@ -233,6 +235,8 @@ struct Coordinator<'scope, 'env> {
     last_poll: Option<Millis>,
     /// The monotonic time at which obsolete data was last removed.
     last_pruned: Millis,
+    /// The monotonic time at which the store was last checked for deleted slot maps.
+    last_checked: Millis,
     /// The number of shards with a backup, while some have none.
     progress: Option<Progress>,
 }
@@ -264,6 +268,7 @@ impl Coordinator<'_, '_> {
                 return options.once.map_or(Ok(()), |_| Err(run::STOPPED.to_owned()));
             }
             self.prune();
+            self.repair_maps();
             thread::sleep(POLL_PERIOD);
         }
     }
@@ -402,6 +407,17 @@ impl Coordinator<'_, '_> {
             directory.retry_at = clock::monotonic() + RETRY;
         }
         Ok(())
+    }
+
+    /// Writes the slot maps that have been deleted again, because the shards cannot be restored without them.
+    fn repair_maps(&mut self) {
+        if clock::monotonic().since(self.last_checked) < integrity::period(self.store) {
+            return;
+        }
+        if let Err(error) = maps::repair(self.store, &self.maps) {
+            warn(&format!("Failed to check the slot maps, retrying: {error}"));
+        }
+        self.last_checked = clock::monotonic();
     }
 
     /// Removes data that no restorable time needs: old slot maps, and the directories of shards that no longer exist.

@@ -34,6 +34,7 @@ impl Fixture {
             keys: None,
         };
         let store = root.within(&name);
+        store.put(archive::SNAPSHOT, b"").unwrap();
         store
             .put(
                 archive::DESCRIPTION,

@@ -114,6 +114,7 @@ mod tests {
         let found = Break::detect(store, position).unwrap();
         let description = Snapshot { position, bytes: 0, crc: 0 }.to_string();
         let directory = store.within(&naming::name(position.time));
+        directory.put(archive::SNAPSHOT, b"").unwrap();
         directory.put(archive::DESCRIPTION, description.as_bytes()).unwrap();
         found.is_some()
     }

@@ -1,8 +1,8 @@
 //! `redoubt backup`: continuous backup and point-in-time restore.
 //!
 //! [`run`](mod@run) reads a group's replication stream ([`chain`]) and uploads it in segments ([`writer`], [`segment`]), which
-//! [`compaction`] merges and [`retention`] removes. [`archive`] defines the layout of a [`store`]. A [`cluster`] has a
-//! directory for each shard, and [`maps`] of its slots.
+//! [`compaction`] merges and [`retention`] removes. [`archive`] defines the layout of a [`store`], and [`integrity`] checks it.
+//! A [`cluster`] has a directory for each shard, and [`maps`] of its slots.
 //!
 //! A restore makes a [`selection`] and writes files ([`mod@restore`]). A [`scratch`] server loads them for [`verification`], and
 //! to copy the keys into running [`servers`] ([`gather`]).
@@ -20,6 +20,7 @@ mod fields;
 mod fixtures;
 mod gather;
 mod history_break;
+mod integrity;
 mod key_filter;
 mod list;
 mod log;

@@ -18,6 +18,7 @@
 //! A change is stored only after the slot ownership has been polled since the change arrived. The newest map therefore
 //! reflects every migration that is in the logs.
 
+use crate::integrity;
 use crate::naming::{self, SHARD};
 use crate::parallel;
 use crate::rules::RuleLists;
@@ -141,6 +142,16 @@ pub(crate) fn read(store: &Store) -> io::Result<Vec<Map>> {
     names.retain(|name| naming::time_of(name).is_some());
     // Retention may remove an old map after the listing.
     Ok(parallel::map(&names, |name| store.parse(name, Map::parse))?.into_iter().flatten().collect())
+}
+
+/// Writes those of `maps` that are missing from `store`.
+pub(crate) fn repair(store: &Store, maps: &[Map]) -> io::Result<()> {
+    let stored = store.within(DIRECTORY).list()?.objects;
+    for map in maps.iter().filter(|map| stored.binary_search(&naming::name(map.time)).is_err()) {
+        map.put(store)?;
+        integrity::report_repair(&store.path(&map.object()));
+    }
+    Ok(())
 }
 
 /// The directories of all shards in `maps`; for a group, only the store itself.

@@ -3,7 +3,7 @@
 //! The newest complete backup that is older than the period is the base for the period's start. It stays, with all later
 //! backups, the newest verified one, and the last one before a [`Break`]. Retention reads only backups older than the period.
 
-use crate::archive::{self, Backup, Snapshot};
+use crate::archive::{self, Backup};
 use crate::history_break::Break;
 use crate::naming;
 use crate::output;
@@ -19,7 +19,7 @@ pub(crate) fn run(store: &Store, since: Millis, is_stopped: impl Fn() -> bool) -
     while old.len() > 1
         && let Some(base) = old.pop()
     {
-        if Snapshot::load(store, &base)?.is_none() {
+        if Backup::load(store, &base)?.is_none_or(|backup| !backup.has_snapshot) {
             continue;
         }
         let verified = Summary::load(store)?.newest;
@@ -71,6 +71,15 @@ mod tests {
         check(210, &[], &[200, 300, 350, 400]);
         check(360, &[], &[300, 350, 400]);
         check(9_999, &[], &[400]);
+    }
+
+    #[test]
+    fn a_backup_without_its_snapshot_does_not_replace_an_older_one() {
+        let (_, store) = Memory::store();
+        Fixture::new(&store, 100, 0);
+        Fixture::new(&store, 200, 0).store.remove([archive::SNAPSHOT.to_owned()]).unwrap();
+        run(&store, Millis(9_999), || false).unwrap();
+        assert_eq!(archive::names(&store).unwrap().len(), 2);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use crate::archive::{self, Backup};
 use crate::chain::Chain;
 use crate::history_break::Break;
+use crate::integrity::{self, ObjectCopy};
 use crate::naming;
 use crate::options::Run;
 use crate::output::{print, warn};
@@ -96,6 +97,7 @@ pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> R
     let (store, lease) = location.open_exclusive()?;
     owner.iter().try_for_each(|owner| owner.claim(&store)).map_err(|error| error.to_string())?;
     let store = store.with_renames(renames).with_retries(Retries::Brief);
+    let copies = load_copies(&store, owner.is_some()).map_err(|error| error.to_string())?;
     let stops = stop_flag()?;
     let status = Arc::new(BackupStatus::default());
     options.listen.iter().try_for_each(|port| status.serve(*port))?;
@@ -106,6 +108,9 @@ pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> R
                 thread::sleep(POLL_PERIOD);
             }
             stops.store(true, Ordering::Release);
+        }));
+        require(spawn_scoped(scope, "repair", OnPanic::ExitProcess, || {
+            repair(&store, copies, &stops);
         }));
         let result = cluster::is_cluster_backup(&store, &connector, options, &stops).and_then(
             |is_cluster| {
@@ -121,6 +126,28 @@ pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> R
     lease.successor().map_or(result, |successor| {
         Err(format!("Stopped because {successor} has taken over the store"))
     })
+}
+
+/// Reads the objects that are written only when the process starts.
+fn load_copies(store: &Store, has_owner: bool) -> io::Result<Vec<ObjectCopy>> {
+    let mut copies = Vec::from_iter(store.copy_key()?);
+    if has_owner {
+        copies.extend(ObjectCopy::load(store.clone(), naming::OWNER)?);
+    }
+    Ok(copies)
+}
+
+/// Writes each of `copies` again if it is deleted, until `stops` is set.
+fn repair(store: &Store, mut copies: Vec<ObjectCopy>, stops: &AtomicBool) {
+    loop {
+        wait(stops, integrity::period(store));
+        if stops.load(Ordering::Acquire) {
+            return;
+        }
+        if let Err(error) = copies.iter_mut().try_for_each(ObjectCopy::repair) {
+            warn(&format!("Failed to check the store, retrying: {error}"));
+        }
+    }
 }
 
 /// Returns a flag that SIGINT and SIGTERM set.
@@ -218,10 +245,26 @@ fn apply_retention(store: &Store, shard: &str, job: Job<'_>, is_stopped: impl Fn
     }
 }
 
-/// Applies retention, and reads the time of the last verification for the status.
+/// Withdraws the backup `name` from the status if it has lost an object. Its worker then exits.
+fn check_backup(store: &Store, shard: &str, name: &str, status: &BackupStatus) {
+    let path = store.path(name);
+    match REQUESTS.run(|| integrity::damage(store, name)) {
+        Ok(None) => {}
+        Ok(Some(damage)) => {
+            warn(&format!(
+                "Cannot continue the backup {path}: {damage}; check the lifecycle rules and cleanup jobs of the store"
+            ));
+            status.set_damaged(shard, name);
+        }
+        Err(error) => warn(&format!("Failed to check the backup {path}, retrying: {error}")),
+    }
+}
+
+/// Checks the newest backup, applies retention, and reads the time of the last verification for the status.
 fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
     let mut next = Millis(0);
     let mut newest = String::new();
+    let mut next_check = clock::monotonic() + integrity::period(store);
     while !has_ended.load(Ordering::Acquire) {
         let now = clock::monotonic();
         let name = job.status.of(shard).name;
@@ -229,6 +272,10 @@ fn maintain(store: &Store, shard: &str, job: Job<'_>, has_ended: &AtomicBool) {
             next = now;
         }
         newest = name;
+        if now >= next_check && !newest.is_empty() {
+            check_backup(store, shard, &newest, job.status);
+            next_check = clock::monotonic() + integrity::period(store);
+        }
         if now >= next
             && let Some(_permit) = RETENTIONS.try_acquire()
         {
@@ -286,12 +333,15 @@ impl Supervisor<'_, '_> {
             }
             let has_backup = self.workers.last().is_some_and(|worker| worker.stored() > 0);
             is_complete |= has_backup;
-            let last_snapshot = naming::time_of(&status.of(self.shard).name).unwrap_or_default();
+            let newest = status.of(self.shard).name;
+            let last_snapshot = naming::time_of(&newest).unwrap_or_default();
             match &self.workers[..] {
                 // A shard continues until all shards are complete, because slots may move between them.
                 [_] if options.once.is_some() && has_backup && self.shard.is_empty() => break,
                 [previous, next] if has_backup => retire(previous, next),
                 _ if options.once.is_some() || now < retry_at => {}
+                // `resume` would take a backup without its description for an interrupted one, and delete the rest of it.
+                [] if newest.is_empty() && status.damaged(self.shard).is_some() => self.start(None),
                 [] => match resume(self.store, options) {
                     Ok(last) => self.start(last.as_ref()),
                     Err(error) => {
@@ -330,6 +380,12 @@ impl Supervisor<'_, '_> {
                         "no server could be read from for {} s: {reason}",
                         limit.0 / 1000
                     )));
+                }
+                if let Some((name, _)) = chain.stored()
+                    && status.damaged(shard).as_deref() == Some(name)
+                {
+                    let path = naming::path(shard, name);
+                    return Err(io::Error::other(format!("a new snapshot must replace {path}")));
                 }
                 // A shard without a reachable server must not hold up the others.
                 permit

@@ -183,7 +183,7 @@ pub(crate) fn last(
         {
             let Some(backup) = Backup::load(store, name)? else { continue };
             // The missing part may hold a later match.
-            if let Some(damage) = backup.damage().filter(|_| backup.end.time < until) {
+            if let Some(damage) = backup.log_damage().filter(|_| backup.end.time < until) {
                 let name = store.path(name);
                 return Err(io::Error::other(format!(
                     "the backup {name} has a {damage}; add --to to search before it"
@@ -282,7 +282,8 @@ fn entries(
         let overlapping =
             previous.as_ref().filter(|previous| previous.shares_history_with(&backup));
         let seen = overlapping.map_or(Offset(0), |previous| previous.end.offset);
-        if backup.end.time >= *times.start() {
+        // The snapshot records the database in which the log starts.
+        if backup.has_snapshot && backup.end.time >= *times.start() {
             scan(store, &backup, *times.end(), |entry| {
                 if entry.command.boundary >= seen && times.contains(&entry.time) {
                     visit(entry)
@@ -294,7 +295,7 @@ fn entries(
         if let Some(damage) = backup.damage() {
             output::warn(&format!("The backup {} has a {damage}", store.path(name)));
         }
-        if backup.end.offset >= seen {
+        if backup.has_snapshot && backup.end.offset >= seen {
             previous = Some(backup);
         }
     }

@@ -1,6 +1,6 @@
 //! Selects the backup, and the part of its log, that a restore replays.
 //!
-//! A restore never settles for an earlier state silently: a missing segment is an error, and a time that the backups do not
+//! A restore never settles for an earlier state silently: a missing object is an error, and a time that the backups do not
 //! cover is reported as a [`Selection::shortfall`].
 
 use crate::archive::{self, Backup, Gap};
@@ -134,10 +134,12 @@ impl Selection {
 fn refuse_damage(store: &Store, backup: &Backup) -> Result<(), String> {
     backup.damage().map_or(Ok(()), |damage| {
         let name = store.path(&backup.name);
-        let time = time::millis(backup.end.time);
-        Err(format!(
-            "the backup {name} has a {damage}; `restore --to {time}` restores the state before it"
-        ))
+        let remedy = if backup.has_snapshot {
+            format!("`restore --to {}` restores the state before it", time::millis(backup.end.time))
+        } else {
+            "select another one from `redoubt backup list` with `restore --to`".to_owned()
+        };
+        Err(format!("the backup {name} has a {damage}; {remedy}"))
     })
 }
 
@@ -158,7 +160,9 @@ fn contains(gap: &Gap, moment: Moment) -> bool {
 }
 
 fn covers(backup: &Backup, moment: Moment) -> bool {
-    moment.first <= backup.end.time && !backup.gaps.iter().any(|gap| contains(gap, moment))
+    backup.has_snapshot
+        && moment.first <= backup.end.time
+        && !backup.gaps.iter().any(|gap| contains(gap, moment))
 }
 
 /// The intervals between the first and the last restorable time that no backup covers. `backups` must have been [`join`]ed.

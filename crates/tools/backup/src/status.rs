@@ -3,7 +3,7 @@
 //! ```text
 //! /status    {"backup":"20261224T020304.512Z","kept_until":1797638399}: the newest complete backup, and the recovery
 //!            point in Unix seconds; also "other_owner" if the store has backups of another dataset
-//! /ready     succeeds if a complete backup exists
+//! /ready     succeeds if a complete backup exists, and was intact at the last check
 //! /live      succeeds if a server has sent data within the last minute
 //! /metrics   for Prometheus: the recovery point, and the times of the last test restore and of a break
 //! ```
@@ -50,6 +50,8 @@ pub(crate) struct BackupStatus {
 struct ShardEntry {
     progress: ShardStatus,
     counts: bool,
+    /// The name of the last backup that has lost an object.
+    damaged: Option<String>,
 }
 
 impl Default for BackupStatus {
@@ -65,7 +67,13 @@ impl BackupStatus {
     /// Merges the status of one of the backups of `shard` into the shard's status.
     pub(crate) fn record(&self, shard: &str, one: &ShardStatus) {
         let mut shards = self.shards.lock();
-        let all = &mut self.shard(&mut shards, shard).progress;
+        let ShardEntry { progress: all, damaged, .. } = self.shard(&mut shards, shard);
+        all.last_contact = all.last_contact.max(one.last_contact);
+        all.verified = all.verified.max(one.verified);
+        // The progress of a damaged backup cannot be restored.
+        if damaged.as_ref() == Some(&one.name) {
+            return;
+        }
         // Backup names sort by time.
         if one.name > all.name {
             all.name.clone_from(&one.name);
@@ -73,8 +81,22 @@ impl BackupStatus {
         if one.until >= all.until {
             (all.until, all.reach) = (one.until, one.reach);
         }
-        all.last_contact = all.last_contact.max(one.last_contact);
-        all.verified = all.verified.max(one.verified);
+    }
+
+    /// Withdraws the backup `name` and its recovery point, unless `shard` already has a newer backup.
+    pub(crate) fn set_damaged(&self, shard: &str, name: &str) {
+        let mut shards = self.shards.lock();
+        let entry = self.shard(&mut shards, shard);
+        if entry.progress.name == name {
+            let ShardStatus { last_contact, break_time, .. } = entry.progress;
+            entry.progress = ShardStatus { last_contact, break_time, ..ShardStatus::default() };
+            entry.damaged = Some(name.to_owned());
+        }
+    }
+
+    /// Returns the name of the last backup of `shard` that has been withdrawn.
+    pub(crate) fn damaged(&self, shard: &str) -> Option<String> {
+        self.shards.lock().get(shard)?.damaged.clone()
     }
 
     /// Sets the time of the open break of `shard`.
@@ -88,7 +110,7 @@ impl BackupStatus {
         name: &str,
     ) -> &'s mut ShardEntry {
         let progress = ShardStatus { last_contact: self.started, ..ShardStatus::default() };
-        all.entry(name.to_owned()).or_insert(ShardEntry { progress, counts: true })
+        all.entry(name.to_owned()).or_insert(ShardEntry { progress, counts: true, damaged: None })
     }
 
     /// Returns the status of `shard`.
@@ -166,7 +188,7 @@ fn respond(path: &str, all: &ShardStatus, now: Millis) -> Response {
             let body = format!("{{\"backup\":\"{name}\",\"kept_until\":{until}}}\n");
             Response::page("application/json", body)
         }
-        "/ready" => verdict(!all.name.is_empty(), "ready", "no backup is complete yet"),
+        "/ready" => verdict(!all.name.is_empty(), "ready", "the store has no complete backup"),
         "/live" => verdict(
             now.since(all.last_contact) < LIVENESS_TIMEOUT,
             "alive",
@@ -242,6 +264,21 @@ mod tests {
             assert_eq!(respond("/live", &all(), now).status, expected);
         }
         assert_eq!(respond("/", &all(), Millis(0)).status, 404);
+    }
+
+    #[test]
+    fn a_damaged_backup_has_no_recovery_point() {
+        let state = BackupStatus::default();
+        let record = |name: &str| {
+            let name = name.to_owned();
+            state.record("", &ShardStatus { name, until: Millis(9_000), ..ShardStatus::default() });
+            respond("/status", &state.worst(), Millis(0)).body
+        };
+        record("a");
+        state.set_damaged("", "a");
+        assert_eq!(record("a"), "{\"backup\":\"\",\"kept_until\":0}\n");
+        assert_eq!(respond("/ready", &state.worst(), Millis(0)).status, 503);
+        assert_eq!(record("b"), "{\"backup\":\"b\",\"kept_until\":9}\n");
     }
 
     #[test]

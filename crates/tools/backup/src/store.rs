@@ -22,6 +22,7 @@ mod upload;
 pub(crate) use backend::{Backend, Lease, Listing, Retries, Upload};
 pub(crate) use revision::is_locked;
 
+use crate::integrity::ObjectCopy;
 use crate::naming;
 use crate::renames::Renames;
 use cloud::Cloud;
@@ -267,6 +268,14 @@ impl Store {
     pub(crate) fn clear(&self, directory: &str) -> io::Result<()> {
         let cleared = self.backend.clear(&self.path(directory));
         cleared.map_err(|error| self.failed("remove", directory, &error))
+    }
+
+    /// Reads the object without which an encrypted store cannot be restored. Returns `None` for an unencrypted store.
+    pub(crate) fn copy_key(&self) -> io::Result<Option<ObjectCopy>> {
+        if self.keys.is_none() {
+            return Ok(None);
+        }
+        ObjectCopy::load(Store::new(Arc::clone(&self.backend)), encryption::KEY)
     }
 
     /// Whether each request costs money.

@@ -107,3 +107,15 @@ fn a_missing_segment_is_an_error_for_every_time_after_it() {
         assert!(Selection::at(&store, Moment::exactly(Millis(before + 1))).is_err());
     }
 }
+
+#[test]
+fn a_backup_without_its_snapshot_is_never_selected() {
+    let (store, fixtures) = sample();
+    for index in [0, 2] {
+        fixtures[index].store.remove([archive::SNAPSHOT.to_owned()]).unwrap();
+    }
+    let error = Selection::latest(&store).err().unwrap();
+    assert!(error.contains("snapshot.rdb is missing"), "{error}");
+    assert!(Selection::at(&store, Moment::exactly(Millis(150))).is_err());
+    assert_eq!(at(&store, 228, 228), Some((200, 228, true)), "both logs cover this time");
+}

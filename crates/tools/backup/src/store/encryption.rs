@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
 /// The object that holds the store's identity.
-const KEY: &str = "key.age";
+pub(super) const KEY: &str = "key.age";
 /// The first line of every age file.
 const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// The line of the identity file that holds the key of objects in the old format.
