@@ -308,6 +308,15 @@ class DeletedObjects(Case):
 
 
 class Directories(Case):
+    def test_without_an_id_only_the_same_dataset_writes_to_the_store_of_an_owner(self):
+        own, other, shop = self.server(), self.server(), {"REDOUBT_BACKUP_OWNER": "shop"}
+        self.backup("run", "store", own.address, "--once", env=shop)
+        self.assertIn("REDOUBT_BACKUP_OWNER=shop", self.backup("run", "store", other.address, "--once", code=1))
+        self.backup("run", "store", own.address, "--once")
+        self.backup("run", "store", own.address, "--once", env=shop)
+        self.backup("run", "store", other.address, "--once", env={"REDOUBT_BACKUP_REPLACES": "shop"})
+        self.backup("run", "store", own.address, "--once", env=shop, code=1)
+
     def test_retention_makes_room_on_a_full_disk(self):
         disk, server = self.directory / "disk", self.server()
         disk.mkdir()

@@ -2,12 +2,15 @@
 //!
 //! A restore uses the newest backup, and retention removes the older ones. An empty group that reuses the store of a
 //! lost one would therefore hide its backups. If [`ID_VARIABLE`] is set, `backup run` records that ID in the object
-//! [`OBJECT`], and refuses a store that has backups of another owner.
+//! [`OBJECT`], and refuses a store that has backups of another owner. A process without an ID counts as the recorded owner if
+//! its servers continue the stored replication history, and otherwise as [`UNKNOWN`].
 //!
 //! The IDs are in environment variables because the operator also sets them for images that predate this check.
 
-use crate::naming;
 use crate::store::Store;
+use crate::{archive, naming, parallel};
+use base::HostPort;
+use client::{ConnectionConfig, Group, info};
 use std::{env, io};
 
 /// The variable with the ID of the dataset.
@@ -30,7 +33,22 @@ impl Owner {
     /// Reads the environment variables. Returns `None` if no ID is set.
     pub(crate) fn from_environment() -> Option<Owner> {
         let id = sanitize(&env::var(ID_VARIABLE).ok()?)?;
-        Some(Owner { id, replaces: env::var(REPLACES_VARIABLE).unwrap_or_default() })
+        Some(Owner::new(id))
+    }
+
+    /// Returns the owner for a process without an ID that backs up `from`, or `None` if the store has no owner either.
+    pub(crate) fn infer(
+        store: &Store,
+        connector: &ConnectionConfig,
+        from: &HostPort,
+    ) -> io::Result<Option<Owner>> {
+        let Some(recorded) = recorded(store)? else { return Ok(None) };
+        let is_same = recorded == UNKNOWN || has_history(store, &histories(connector, from))?;
+        Ok(Some(Owner::new(if is_same { recorded } else { UNKNOWN.to_owned() })))
+    }
+
+    fn new(id: String) -> Owner {
+        Owner { id, replaces: env::var(REPLACES_VARIABLE).unwrap_or_default() }
     }
 
     /// Returns the owner of the store's backups, unless this process may supersede them.
@@ -47,7 +65,11 @@ impl Owner {
     /// Records this owner, unless there is a conflict. The caller must hold the lease.
     pub(crate) fn claim(&self, store: &Store) -> io::Result<()> {
         if let Some(other) = self.conflict(store)? {
-            return Err(io::Error::other(refusal(&other)));
+            let mut text = refusal(&other);
+            if self.id == UNKNOWN {
+                text = format!("{text}. If it is the same dataset, set {ID_VARIABLE}={other}");
+            }
+            return Err(io::Error::other(text));
         }
         // A full store must still reach retention, so an unchanged ID is not written again.
         if recorded(store).is_ok_and(|id| id.as_ref() == Some(&self.id)) {
@@ -63,6 +85,29 @@ pub(crate) fn refusal(other: &str) -> String {
         "Cannot write to the store: it has backups of another dataset. Use another store, or supersede them with \
          {REPLACES_VARIABLE}={other}"
     )
+}
+
+/// Returns the replication IDs of the group or shard at `from`. An unreachable server proves nothing, so it has none.
+fn histories(connector: &ConnectionConfig, from: &HostPort) -> Vec<String> {
+    // `from` may be a sentinel.
+    let server =
+        Group::find(connector, from, None).map_or_else(|_| from.clone(), |group| group.primary);
+    let Ok(reply) = connector.query(&server, &["INFO", "replication"]) else { return Vec::new() };
+    let text = reply.as_text().unwrap_or_default();
+    let fields = ["master_replid", "master_replid2"];
+    fields.iter().filter_map(|name| info::field(&text, name)).map(str::to_owned).collect()
+}
+
+/// Returns whether the newest backup of the group, or of any shard, ends in one of the replication `histories`.
+fn has_history(store: &Store, histories: &[String]) -> io::Result<bool> {
+    let mut directories = store.list()?.directories;
+    directories.retain(|name| naming::is_shard(name));
+    directories.push(String::new());
+    let newest = parallel::map(&directories, |name| {
+        let directory = store.within(name);
+        archive::newest(&directory, &archive::names(&directory)?, 1)
+    })?;
+    Ok(newest.iter().flatten().any(|backup| histories.contains(&backup.end.replid.to_string())))
 }
 
 fn recorded(store: &Store) -> io::Result<Option<String>> {

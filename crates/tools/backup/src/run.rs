@@ -95,6 +95,12 @@ pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> R
         return refuse(other, options);
     }
     let (store, lease) = location.open_exclusive()?;
+    let owner = match owner {
+        Some(owner) => Some(owner),
+        None => {
+            Owner::infer(&store, &connector, &options.from).map_err(|error| error.to_string())?
+        }
+    };
     owner.iter().try_for_each(|owner| owner.claim(&store)).map_err(|error| error.to_string())?;
     let store = store.with_renames(renames).with_retries(Retries::Brief);
     let copies = load_copies(&store, owner.is_some()).map_err(|error| error.to_string())?;
