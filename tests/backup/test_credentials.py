@@ -1,6 +1,7 @@
 """Each source of credentials signs the requests to the store. Every service is a mock that an endpoint override names."""
 
 import json
+import time
 
 from harness import Case, wait_for
 from mocks import EXCHANGE, Bucket, Container, Issuer
@@ -54,6 +55,22 @@ class Credentials(Case):
         self.assertNotIn("Failed to store", process.log())
         self.file(".aws/credentials", keys.format("second"))
         wait_for("the new key", lambda: server("INCR", "n") and "Credential=second/" in bucket.requests[-1][3])
+
+    def test_a_credential_process_that_hangs_stops_neither_uploads_nor_a_shutdown(self):
+        bucket, server = Bucket(), self.server()
+        self.env |= {"AWS_ENDPOINT_URL": bucket.url, "AWS_EC2_METADATA_DISABLED": "true"}
+        expiry = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 280))
+        keys = json.dumps({"Version": 1, "AccessKeyId": "process", "SecretAccessKey": "secret", "Expiration": expiry})
+        # The call that finds the file hangs until the directory of the test is removed.
+        script = f"cd; mv hang hung && while [ -e hung ]; do sleep 1; done; echo '{keys}'"
+        self.file(".aws/config", f"[default]\ncredential_process = sh {self.file('issue', script)}\n")
+        process = self.run_backup("s3://bucket/prefix", server)
+        self.file("hang", "")
+        wait_for("a renewal", (self.directory / "hung").exists)
+        server("SET", "k", "v")
+        self.backup("sync", "s3://bucket/prefix", server.address, "--wait", "30s")
+        process.terminate()
+        self.assertEqual(process.wait(30), 0, process.log())
 
     def test_aws_metadata_can_be_disabled(self):
         issuer = Issuer()
