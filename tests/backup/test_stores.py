@@ -134,6 +134,14 @@ class ObjectStores(Case):
         self.assertEqual(parts, ["1", "1", "2", "3"])
         self.assertEqual(self.restored(STORE)("STRLEN", "k"), 17_000_000)
 
+    def test_a_mistyped_address_is_an_error(self):
+        self.use(Bucket())
+        server = self.server()
+        self.assertIn("no backups", self.backup("log", STORE, code=1))
+        self.assertIn("malformed URL", self.backup("run", "s3:bucket/prefix", server.address, "--once", code=1))
+        self.backup("run", "./s3:bucket/prefix", server.address, "--once")
+        self.assertIn("is a local directory", self.backup("verify", "s3:bucket/prefix"))
+
     def test_a_wrong_endpoint_is_reported_after_a_few_attempts(self):
         self.use(Bucket())
         output = self.backup("list", STORE, code=1, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{free_port()}"})

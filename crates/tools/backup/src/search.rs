@@ -248,6 +248,13 @@ pub(crate) fn print(store: &Store, shards: &[String], filter: &Filter) -> Result
     let grep = grep.transpose().map_err(|error| format!("invalid pattern for --grep: {error}"))?;
     let times = filter.from.map_or(Millis(0), |from| from.first)
         ..=filter.to.map_or(Millis(u64::MAX), |to| to.last);
+    // Empty output would suggest that the backups have no such command.
+    if shards
+        .iter()
+        .all(|shard| archive::names(&store.within(shard)).is_ok_and(|names| names.is_empty()))
+    {
+        return Err("Cannot read the log: the store has no backups; check its address".to_owned());
+    }
     let mut output = io::BufWriter::new(io::stdout().lock());
     let printed = shards.iter().try_for_each(|shard| {
         entries(&store.within(shard), &times, |entry| {

@@ -24,6 +24,7 @@ pub(crate) use revision::is_locked;
 
 use crate::integrity::ObjectCopy;
 use crate::naming;
+use crate::output;
 use crate::renames::Renames;
 use cloud::Cloud;
 use directory::Directory;
@@ -35,6 +36,8 @@ use std::sync::Arc;
 
 /// The size limit of an object that is read as text.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
+/// The names with which a mistyped URL starts.
+const SERVICES: [&str; 8] = ["s3", "s3a", "az", "azure", "abfs", "abfss", "gs", "gcs"];
 
 /// A store, or a directory in it.
 #[derive(Clone)]
@@ -121,8 +124,35 @@ pub(crate) fn scheme(address: &OsStr) -> Option<&str> {
 fn backend(address: &OsStr) -> io::Result<Arc<dyn Backend>> {
     Ok(match scheme(address) {
         Some(scheme) => Arc::new(Cloud::open(scheme, &address.to_string_lossy())?),
-        None => Arc::new(Directory::new(Path::new(address))),
+        None => Arc::new(open_directory(Path::new(address))?),
     })
+}
+
+/// Refuses to create a directory for a mistyped URL: its backups would be lost with the host.
+fn open_directory(path: &Path) -> io::Result<Directory> {
+    if resembles_url(&path.to_string_lossy()) {
+        let remedy = format!(
+            "write a URL such as s3://BUCKET/PREFIX, or ./{} for a directory",
+            path.display()
+        );
+        if !path.exists() {
+            return Err(io::Error::new(
+                ErrorKind::InvalidInput,
+                format!("malformed URL; {remedy}"),
+            ));
+        }
+        // An earlier release may have stored backups there.
+        output::warn(&format!("The store {} is a local directory; {remedy}", path.display()));
+    }
+    Ok(Directory::new(path))
+}
+
+fn resembles_url(path: &str) -> bool {
+    let is_service = |name: &str| SERVICES.iter().any(|known| name.eq_ignore_ascii_case(known));
+    let starts_with_service = [":", "//"]
+        .into_iter()
+        .any(|separator| path.split_once(separator).is_some_and(|(name, _)| is_service(name)));
+    starts_with_service || (path.contains("://") && !path.starts_with(['/', '.']))
 }
 
 /// Opens a file that is not part of a store, by its path or its URL.

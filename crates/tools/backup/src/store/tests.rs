@@ -61,7 +61,12 @@ fn a_url_is_never_taken_for_a_directory() {
         let error = Location { address: OsStr::new(address), key_file: None }.open().err().unwrap();
         assert!(error.starts_with(&format!("Cannot open the store {address}: ")), "{error}");
     }
-    for path in ["backups", "./s3:/x", "/a/b:/c"] {
+    for address in ["s3:b/f", "s3//b/f", "GS:b", " s3://b/f"] {
+        let error = Location { address: OsStr::new(address), key_file: None }.open().err().unwrap();
+        assert!(error.contains("malformed URL"), "{error}");
+    }
+    for path in ["backups", "./s3:/x", "/a/b:/c", "s3/b", "s3-old//b", "at-03:00"] {
+        assert!(!resembles_url(path), "{path}");
         assert_eq!(scheme(OsStr::new(path)), None, "{path}");
     }
     let shard = "shard-0123456789ab";
