@@ -142,6 +142,14 @@ class ObjectStores(Case):
         self.backup("run", "./s3:bucket/prefix", server.address, "--once")
         self.assertIn("is a local directory", self.backup("verify", "s3:bucket/prefix"))
 
+    def test_verify_reports_its_result_with_read_only_credentials(self):
+        bucket, server = self.use(Bucket()), self.server()
+        self.backup("run", STORE, server.address, "--once")
+        bucket.intercept = lambda request: request.command != "GET" and (403, "", {})
+        output = self.backup("verify", STORE)
+        self.assertIn("can be restored", output)
+        self.assertIn("Failed to record the verification", output)
+
     def test_a_wrong_endpoint_is_reported_after_a_few_attempts(self):
         self.use(Bucket())
         output = self.backup("list", STORE, code=1, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{free_port()}"})

@@ -80,7 +80,8 @@ impl Location<'_> {
         if store.keys.as_ref().is_none_or(|keys| keys.can_encrypt()) {
             return Ok(store);
         }
-        self.open_exclusive().map(|(store, _)| store)
+        // Without a key to encrypt with, the verification still runs, and reports that it cannot be recorded.
+        Ok(self.open_exclusive().map_or(store, |(store, _)| store))
     }
 
     /// Protects the store's key with the secret in `new_key_file` instead. The backups are not rewritten.

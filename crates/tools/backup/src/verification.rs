@@ -10,7 +10,7 @@ use crate::fields::{field, number};
 use crate::scratch::ScratchServer;
 use crate::selection::Selection;
 use crate::store::Store;
-use crate::{parallel, time};
+use crate::{output, parallel, time};
 use base::{Millis, clock};
 use std::{env, io};
 
@@ -97,7 +97,13 @@ pub(crate) fn verify(store: &Store, name: Option<&str>) -> Result<String, String
         summary.add(name, now);
         summary.save(store)
     };
-    record().map_err(|error| format!("cannot record the verification: {error}"))?;
+    // The result holds without the record, which read-only credentials cannot write.
+    if let Err(error) = record() {
+        output::warn(&format!(
+            "Failed to record the verification: {error}. Retention, `list` and the metrics count only a verification \
+             that can write to the store"
+        ));
+    }
     let name = store.path(name);
     let end = time::seconds(selection.time);
     Ok(format!("{name} can be restored up to {end}: {keys} keys, digest {digest}\n"))
