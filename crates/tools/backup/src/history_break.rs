@@ -85,17 +85,20 @@ pub(crate) fn refuse(store: &Store, latest: &Backup) -> Result<(), String> {
         return Ok(());
     };
     let keys = latest.end.keys.map_or("its".to_owned(), |keys| keys.to_string());
+    let mut objects = store.path(BREAK);
+    if store.is_write_once() {
+        objects = format!("{objects} and the directory {objects}.revisions/");
+    }
     Err(format!(
         "In {}, {}. Choose the state to restore; in a cluster, the numbers are those of this shard:\n  \
          redoubt backup restore ... --to {}    before the break, with {} keys\n  \
          redoubt backup restore ... --to {}    the latest, with {keys} keys\n\
-         Afterward, or if the loss is intended, delete the object {} from the store",
+         Afterward, or if the loss is intended, delete the object {objects} from the store",
         store.label(),
         open.summary(),
         time::millis(open.time),
         open.keys,
-        time::millis(latest.end.time),
-        store.path(BREAK)
+        time::millis(latest.end.time)
     ))
 }
 
@@ -131,6 +134,16 @@ mod tests {
             assert_eq!(add(&store, 2_000, history, keys), expected, "{keys}");
             assert_eq!(refusal(&store).is_some(), expected, "{keys}");
         }
+    }
+
+    #[test]
+    fn the_remedy_in_a_write_once_bucket_includes_the_revisions() {
+        let (memory, store) = Memory::store();
+        add(&store, 1_000, b'a', 100);
+        add(&store, 2_000, b'b', 10);
+        assert!(refusal(&store).unwrap().ends_with("the object break from the store"));
+        memory.set_write_once();
+        assert!(refusal(&store).unwrap().contains("break.revisions/"));
     }
 
     #[test]
