@@ -131,6 +131,8 @@ class Bucket(Server):
         return 200, known, {"ETag": tag, "x-goog-generation": "1"}
 
     def multipart(self, request, name):
+        if "uploads" not in request.query and name not in self.uploads:
+            return 404, "<Error><Code>NoSuchUpload</Code></Error>", {}
         parts = self.uploads.setdefault(name, {})
         if "partNumber" in request.query:
             parts[int(request.query["partNumber"])] = request.body

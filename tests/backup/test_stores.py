@@ -150,6 +150,30 @@ class ObjectStores(Case):
         self.assertIn("can be restored", output)
         self.assertIn("Failed to record the verification", output)
 
+    def test_a_snapshot_outlasts_interrupted_requests_and_a_lost_completion(self):
+        bucket, server = self.use(Bucket()), self.server()
+        server("SET", "k", os.urandom(9_000_000))
+        codes = ["RequestTimeout", "IncompleteBody"] * 2
+
+        def intercept(request):
+            name = request.route.removeprefix("/bucket/")
+            if request.query.get("partNumber") == "1" and codes:
+                return 400, f"<Error><Code>{codes.pop()}</Code></Error>", {}
+            if request.command == "POST" and "uploadId" in request.query and name in bucket.uploads:
+                bucket.multipart(request, name)
+                return 500, "", {}
+            return None
+
+        bucket.intercept = intercept
+        self.backup("run", STORE, server.address, "--once")
+        self.assertEqual(self.restored(STORE)("STRLEN", "k"), 9_000_000)
+
+    def test_a_multipart_upload_that_the_service_has_aborted_is_a_failure(self):
+        bucket, server = self.use(Bucket()), self.server()
+        server("SET", "k", os.urandom(9_000_000))
+        bucket.intercept = lambda request: request.command == "POST" and bucket.uploads.clear()
+        self.assertIn("NoSuchUpload", self.backup("run", STORE, server.address, "--once", code=1))
+
     def test_a_wrong_endpoint_is_reported_after_a_few_attempts(self):
         self.use(Bucket())
         output = self.backup("list", STORE, code=1, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{free_port()}"})
@@ -243,7 +267,7 @@ class WriteOnceBuckets(Case):
 
         def intercept(request):
             name = request.route.removeprefix("/bucket/")
-            if request.command != "PUT" or name in bucket.objects or not name.endswith((".aof", "/backup")):
+            if request.command != "PUT" or name in bucket.objects or not name.endswith((".aof", ".rdb", "/backup")):
                 return None
             bucket.objects[name] = request.body
             return 503, "", {}

@@ -426,7 +426,9 @@ impl Chain {
         }
         let root = self.store.clone().with_retries(Retries::Long);
         let store = root.within(&name);
-        upload.finish().map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?;
+        store
+            .finish_once(archive::SNAPSHOT, upload)
+            .map_err(|error| store.failed("write", archive::SNAPSHOT, &error))?;
         snapshot.crc = checksum.finalize();
         match Break::detect(&root, snapshot.position) {
             Ok(None) => {}

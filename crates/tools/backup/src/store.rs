@@ -251,11 +251,14 @@ impl Store {
         }
     }
 
-    /// Completes the upload of an object whose name determines its contents. A write-once bucket may have it from an
-    /// earlier attempt. The caller adds the name to errors.
+    /// Completes the upload of an object whose name determines its contents. The store may have it from an attempt
+    /// whose response was lost. The caller adds the name to errors.
     pub(crate) fn finish_once(&self, name: &str, upload: Box<dyn Upload>) -> io::Result<()> {
+        // A write-once bucket refuses the second attempt, and a completed multipart upload no longer exists.
+        let may_be_stored =
+            |error: &io::Error| is_locked(error) || error.to_string().contains("NoSuchUpload");
         match upload.finish() {
-            Err(error) if is_locked(&error) && self.read(name).is_ok() => Ok(()),
+            Err(error) if may_be_stored(&error) && self.read(name).is_ok() => Ok(()),
             result => result,
         }
     }

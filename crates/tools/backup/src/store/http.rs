@@ -21,6 +21,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The lowest transfer rate that is not treated as a stalled connection.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
+/// The error codes with which S3 reports, with status 400, that the body of a request has not arrived.
+const INTERRUPTIONS: [&str; 2] = ["<Code>RequestTimeout<", "<Code>IncompleteBody<"];
 
 /// Creates HTTP clients.
 #[derive(Clone, Debug)]
@@ -108,16 +110,29 @@ impl HttpService for Client {
         let timeout = RESPONSE_TIMEOUT + Duration::from_secs(transfer_s as u64);
         let client =
             if request.method() == http::Method::GET { &self.reader } else { &self.writer };
-        let response = tokio::time::timeout(timeout, HttpService::call(client, request)).await;
-        let response =
-            response.map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))??;
-        let status = response.status();
-        if status == http::StatusCode::NOT_IMPLEMENTED {
+        let exchange = async { correct_retries(HttpService::call(client, request).await?).await };
+        let response = tokio::time::timeout(timeout, exchange).await;
+        response.map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))?
+    }
+}
+
+/// Changes the responses for which `object_store`, which reads only the status, would decide wrongly whether to retry.
+async fn correct_retries(response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    match response.status() {
+        status @ http::StatusCode::NOT_IMPLEMENTED => {
             // `object_store` would retry the response for several seconds, like any other server error.
             let body = response.into_body().bytes().await?;
             let text = format!("{STATUS_PREFIX}{status}: {}", String::from_utf8_lossy(&body));
-            return Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(text)));
+            Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(text)))
         }
-        Ok(response)
+        http::StatusCode::BAD_REQUEST => {
+            let (mut head, body) = response.into_parts();
+            let body = body.bytes().await?;
+            if INTERRUPTIONS.iter().any(|code| String::from_utf8_lossy(&body).contains(code)) {
+                head.status = http::StatusCode::REQUEST_TIMEOUT;
+            }
+            Ok(HttpResponse::from_parts(head, body.into()))
+        }
+        _ => Ok(response),
     }
 }
