@@ -127,7 +127,7 @@ class ObjectStores(Case):
         bucket, server = self.use(Bucket()), self.server()
         server("SET", "k", os.urandom(17_000_000))
         # The library does not retry this response, just as it does not retry the timeout of a large part.
-        failures = [(400, "<Error><Code>RequestTimeout</Code></Error>", {})]
+        failures = [(400, "<Error><Code>BadDigest</Code></Error>", {})]
         bucket.intercept = lambda request: request.query.get("partNumber") == "1" and failures and failures.pop()
         self.backup("run", STORE, server.address, "--once")
         parts = sorted(query["partNumber"] for _, _, query, _ in bucket.requests if "partNumber" in query)
