@@ -334,6 +334,15 @@ class DeletedObjects(Case):
         self.assertEqual(self.restored(STORE, *key)("GET", "k"), "v")
         self.assertIn("prefix/owner", bucket.objects)
 
+    def test_a_deleted_key_is_written_again_before_a_shutdown(self):
+        bucket = self.use(Bucket())
+        key = "--key-file", self.file("key", "passphrase")
+        process = self.run_backup(STORE, self.server(), *key)
+        del bucket.objects["prefix/key.age"]
+        process.terminate()
+        self.assertEqual(process.wait(), 0, process.log())
+        self.backup("verify", STORE, *key)
+
     def test_a_cluster_gets_its_slot_maps_back(self):
         node, target = self.server("--cluster-enabled", "yes", "--cluster-port", free_port()), self.server()
         node("CLUSTER", "ADDSLOTSRANGE", 0, 16383)

@@ -143,15 +143,16 @@ fn load_copies(store: &Store, has_owner: bool) -> io::Result<Vec<ObjectCopy>> {
     Ok(copies)
 }
 
-/// Writes each of `copies` again if it is deleted, until `stops` is set.
+/// Writes each of `copies` again if it is deleted. The last check follows `stops`, because the key is lost with the process.
 fn repair(store: &Store, mut copies: Vec<ObjectCopy>, stops: &AtomicBool) {
     loop {
         wait(stops, integrity::period(store));
-        if stops.load(Ordering::Acquire) {
-            return;
-        }
+        let is_last = stops.load(Ordering::Acquire);
         if let Err(error) = copies.iter_mut().try_for_each(ObjectCopy::repair) {
-            warn(&format!("Failed to check the store, retrying: {error}"));
+            warn(&format!("Failed to check the store for deleted objects: {error}"));
+        }
+        if is_last {
+            return;
         }
     }
 }
@@ -355,6 +356,8 @@ impl Supervisor<'_, '_> {
                         retry_at = now + RETRY_DELAY;
                     }
                 },
+                // The worker of a damaged backup is about to exit, and its successor must observe the retry delay.
+                [_] if newest.is_empty() => {}
                 [_] if has_backup && options.schedule.is_due(last_snapshot, clock::unix()) => {
                     self.start(None);
                 }
