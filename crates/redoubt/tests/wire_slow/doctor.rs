@@ -44,7 +44,8 @@ struct Report(Value);
 
 impl Report {
     fn of(args: &[&str]) -> Report {
-        Report::parse(doctor(&[&["--json"], args].concat()))
+        let (code, text) = doctor(&[&["--json"], args].concat());
+        Report::parse(code, text)
     }
 
     fn parse(code: Option<i32>, text: String) -> Report {

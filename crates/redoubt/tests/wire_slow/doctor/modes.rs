@@ -37,7 +37,8 @@ fn assert_healthy(primary: &Server, replica: &Server, args: &[&str]) {
         is_done.store(true, Ordering::Relaxed);
         output
     });
-    let report = Report::parse(report);
+    let (code, text) = report;
+    let report = Report::parse(code, text);
     assert!(report.names().is_empty() && report.0["complete"] == true, "{}", report.0);
     assert_eq!(report.results(replica), ["passed"; 5], "{}", report.0);
 }
