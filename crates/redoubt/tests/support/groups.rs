@@ -21,15 +21,20 @@ pub fn group() -> [Server; 3] {
 
 /// Like [`group`], with additional options for every server.
 pub fn group_with(common: &[&str]) -> [Server; 3] {
+    group_from(None, common)
+}
+
+/// Like [`group_with`], with a configuration file for the primary.
+pub fn group_from(file: Option<&str>, common: &[&str]) -> [Server; 3] {
     let sentinels = [(); 3].map(|()| ports::free(1).unwrap());
-    let start = |index: usize, options: &[&str]| {
+    let start = |index: usize, file: Option<&str>, options: &[&str]| {
         let port = sentinels[index].to_string();
-        Server::start(&[&["--sentinel-port", &port][..], common, options].concat())
+        Server::start(&[file.as_slice(), &["--sentinel-port", &port], common, options].concat())
     };
-    let primary = start(0, &["--repl-diskless-sync-delay", "0"]);
+    let primary = start(0, file, &["--repl-diskless-sync-delay", "0"]);
     let port = primary.port.to_string();
     let follow = ["--replicaof", "127.0.0.1", &port];
-    let servers = [primary, start(1, &follow), start(2, &follow)];
+    let servers = [primary, start(1, None, &follow), start(2, None, &follow)];
     let group = Topology::group(servers.iter().map(|server| server.port));
     group.agree().unwrap();
     for server in &servers {

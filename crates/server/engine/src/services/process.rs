@@ -96,6 +96,11 @@ pub trait ProcessService: Send + Sync {
     /// Shuts the server down. The session receives a reply only on failure.
     fn shut_down(&self, _request: ShutdownRequest) {}
 
+    /// Returns whether a shutdown has been requested, and has neither failed nor been aborted.
+    fn is_shutting_down(&self) -> bool {
+        false
+    }
+
     /// Aborts a pending `SHUTDOWN`. Returns false if there is none.
     fn abort_shutdown(&self) -> bool {
         false

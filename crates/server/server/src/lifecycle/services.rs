@@ -73,6 +73,10 @@ impl ProcessService for ServerServices {
         let _ = self.orders.send(ControlMessage::Stop(number, request));
     }
 
+    fn is_shutting_down(&self) -> bool {
+        self.stops.are_pending()
+    }
+
     fn abort_shutdown(&self) -> bool {
         let aborts = self.stops.abort();
         if aborts {

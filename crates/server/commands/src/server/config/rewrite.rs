@@ -3,6 +3,7 @@
 use super::FLAGS;
 use acl::Users;
 use conf::{RewriteContext, UserLines};
+use engine::services::ProcessService;
 use engine::{Args, Command, CommandError, CommandResult, Context, Node};
 use spec::{CommandSpec, EndpointRoute, Group, ReplyJoin, ReplyShape};
 
@@ -24,7 +25,15 @@ pub(super) const REWRITE: Command = Command {
 };
 
 fn rewrite(cx: &mut Context<'_>, _args: &mut Args<'_>) -> CommandResult {
-    write(cx, false)
+    let process = cx.node.services().process();
+    if !process.is_some_and(ProcessService::is_shutting_down) || !cx.session.info.is_sentinel() {
+        return write(cx, false);
+    }
+    // The switchover of a shutdown needs only the new role saved. The administrator may have edited the file for this
+    // restart, and writing the running settings would revert that.
+    write_file(cx.node, &RewriteContext { only: Some("replicaof"), ..RewriteContext::default() })?;
+    cx.reply.ok();
+    Ok(())
 }
 
 /// Returns the users for the configuration file, or `None` if users are stored in an ACL file.
@@ -64,6 +73,16 @@ pub(in crate::server) fn write(cx: &mut Context<'_>, everything: bool) -> Comman
 /// # Errors
 /// Returns the error reply if there is no configuration file, or it cannot be written.
 pub fn rewrite_config(node: &Node, everything: bool) -> CommandResult {
+    let configured = configured_users(node);
+    let users = configured.as_ref().map(|users| user_lines(node, users));
+    write_file(node, &RewriteContext { everything, users, ..RewriteContext::default() })?;
+    if let Some(users) = &configured {
+        node.connections().accounts().replicated.set_configured(users);
+    }
+    Ok(())
+}
+
+fn write_file(node: &Node, context: &RewriteContext) -> CommandResult {
     let Some(path) = node.process().config_path() else {
         return Err(CommandError::text("ERR The server is running without a config file"));
     };
@@ -71,15 +90,9 @@ pub fn rewrite_config(node: &Node, everything: bool) -> CommandResult {
         // Sentinels send this with exclusive access, and disconnect the clients only afterwards.
         return Err(CommandError::text("ERR Rewriting config file: the disk is stalled"));
     }
-    let configured = configured_users(node);
-    let users = configured.as_ref().map(|users| user_lines(node, users));
-    let context = RewriteContext { everything, users, ..RewriteContext::default() };
-    if let Err(error) = node.settings().rewrite(path, &context) {
+    if let Err(error) = node.settings().rewrite(path, context) {
         tracing::warn!("CONFIG REWRITE failed: {error}");
         return Err(CommandError::Text(format!("ERR Rewriting config file: {error}")));
-    }
-    if let Some(users) = &configured {
-        node.connections().accounts().replicated.set_configured(users);
     }
     tracing::info!("CONFIG REWRITE updated the configuration file");
     Ok(())
