@@ -22,6 +22,8 @@ struct Variant {
     allocator: &'static str,
     /// The value of `cargo xtask memory --servers`.
     servers: &'static str,
+    /// The value of `--megabytes`. A server with 256 MB does not afford 64 event loops.
+    megabytes: &'static str,
     is_packaged: bool,
     /// Whether the system calls of `io_uring` fail, as they do under Docker's default seccomp profile.
     forbids_io_uring: bool,
@@ -35,6 +37,7 @@ const VARIANTS: [Variant; 3] = [
         // The allocator creates 4 arenas per CPU.
         allocator: "narenas:256,thp:always",
         servers: "64",
+        megabytes: "256,2048",
         is_packaged: false,
         forbids_io_uring: false,
     },
@@ -44,6 +47,7 @@ const VARIANTS: [Variant; 3] = [
         options: "--io-backend auto",
         allocator: "",
         servers: "2",
+        megabytes: "256",
         is_packaged: false,
         forbids_io_uring: true,
     },
@@ -53,6 +57,7 @@ const VARIANTS: [Variant; 3] = [
         options: "",
         allocator: "",
         servers: "2",
+        megabytes: "256",
         is_packaged: true,
         forbids_io_uring: false,
     },
@@ -129,7 +134,10 @@ impl VariantRun {
                 build::tests()?.iter().filter(|test| test.is_wire()).map(TestBinary::job).collect()
             }
             Task::Crash => suite(&[], &["--cycles", "100"])?,
-            Task::Memory => suite(&["--servers", self.variant.servers], &["--megabytes", "256"])?,
+            Task::Memory => suite(
+                &["--servers", self.variant.servers],
+                &["--megabytes", self.variant.megabytes],
+            )?,
         };
         for job in &mut jobs {
             job.command.args(arguments).env(variant::PROGRAM, &program);

@@ -187,3 +187,10 @@ fn huge_pages_are_used_only_on_request_and_with_ample_memory() {
         }
     }
 }
+
+#[test]
+fn a_small_margin_above_maxmemory_limits_the_event_loops() {
+    let server = start("", "--io-threads 64 --maxmemory-process 256mb --maxmemory 216mb");
+    server.wait_for_log("Using at most 10 event loops instead of 64");
+    assert!(status(&server, "Threads") < 40);
+}

@@ -8,6 +8,10 @@ use std::thread;
 
 /// Maximum number of event loops.
 const LOOPS_MAX: usize = 128;
+/// The number of event loops that any process can afford, and the memory above `maxmemory` that a larger number needs for each:
+/// for its stack, arena and buffers, and for what it allocates between two measurements.
+const AFFORDABLE_LOOPS_MIN: usize = 8;
+const MARGIN_BYTES_PER_LOOP: u64 = 4 << 20;
 
 /// Applies `maxclients`, the CPU lists and `jemalloc-bg-thread` for a server with `loops` event loops.
 pub(super) fn apply(settings: &Settings, loops: usize) {
@@ -62,11 +66,52 @@ pub(super) fn lower_maxclients(settings: &Settings, clients: u64) {
     }
 }
 
-/// Returns the number of event loops: `io-threads` if it `is_configured`, or else one per usable core.
+/// Returns the number of event loops: `io-threads` if it `is_configured`, or else one per usable core. Both are
+/// upper bounds, which a small memory limit lowers.
 pub(super) fn loop_count(settings: &Settings, is_configured: bool) -> usize {
     let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let named = CpuList::parse(&settings.server_cpulist.get()).map(|named| named.count());
     let cores = named.map_or(cores, |named| named.min(cores));
     let requested = usize::try_from(settings.io_threads.get()).unwrap_or(1);
-    if is_configured { requested.clamp(1, LOOPS_MAX) } else { cores.clamp(1, LOOPS_MAX) }
+    let wanted = if is_configured { requested } else { cores }.clamp(1, LOOPS_MAX);
+    let limit_bytes = match settings.maxmemory_process.count() {
+        0 => base::host::memory_limit_bytes().unwrap_or(u64::MAX),
+        bytes => bytes,
+    };
+    let count = wanted.min(affordable_loops(limit_bytes, settings.maxmemory.count()));
+    if count < wanted {
+        tracing::warn!(
+            "Using at most {count} event loops instead of {wanted}: each needs {} MB between maxmemory and the memory limit of \
+             {} MB. For more, raise the limit or lower maxmemory",
+            MARGIN_BYTES_PER_LOOP >> 20,
+            limit_bytes >> 20
+        );
+    }
+    count
+}
+
+/// Returns the number of event loops that fit between `maxmemory` and the limit of the process.
+fn affordable_loops(limit_bytes: u64, maxmemory: u64) -> usize {
+    // However high `maxmemory` is, the data gets only about 90% of the limit.
+    let margin_bytes = limit_bytes.saturating_sub(maxmemory).max(limit_bytes / 10);
+    let count = usize::try_from(margin_bytes / MARGIN_BYTES_PER_LOOP).unwrap_or(usize::MAX);
+    count.max(AFFORDABLE_LOOPS_MIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_small_margin_limits_the_event_loops() {
+        for (limit_mb, maxmemory_mb, expected) in
+            [(256, 0, 64), (256, 216, 10), (64, 60, 8), (2_048, 1_748, 75), (40_000, 50_000, 1_000)]
+        {
+            assert_eq!(
+                affordable_loops(limit_mb << 20, maxmemory_mb << 20),
+                expected,
+                "{limit_mb}"
+            );
+        }
+    }
 }
