@@ -15,5 +15,6 @@ pub fn doctor(args: &[&str]) -> (Option<i32>, String) {
 }
 
 pub fn start(args: &[&str]) -> Server {
-    Server::start(&[args, &QUIET].concat())
+    // With huge pages, the arenas of many event loops would be reported as fragmentation.
+    Server::start(&[&["--io-threads", "2"], args, &QUIET].concat())
 }

@@ -106,7 +106,10 @@ fn replica_buffers_do_not_count_for_eviction() {
 
 #[test]
 fn invalidation_messages_do_not_cause_more_evictions() {
-    let server = Server::start(&["--maxmemory-policy", "allkeys-lru", "--latency-tracking", "no"]);
+    // The buffers that further event loops allocate would exceed the data.
+    let options =
+        ["--maxmemory-policy", "allkeys-lru", "--latency-tracking", "no", "--io-threads", "2"];
+    let server = Server::start(&options);
     let mut client = server.connect();
     let mut listeners: Vec<_> = (0..10).map(|_| server.connect()).collect();
     for listener in &mut listeners {

@@ -72,7 +72,9 @@ fn startup_fails_if_the_snapshot_cannot_be_opened() {
         std::os::unix::fs::symlink("dump.rdb", dir.path().join("dump.rdb")).unwrap();
         let (_, output_text) = Server::start_in(dir, options).err().unwrap();
         assert!(
-            output_text.contains("Cannot open the RDB file dump.rdb: Too many levels"),
+            // The text of ELOOP depends on the C library.
+            output_text.contains("Cannot open the RDB file dump.rdb: ")
+                && output_text.contains(&format!("(os error {})", libc::ELOOP)),
             "{output_text}"
         );
         let dir = tempfile::tempdir().unwrap();

@@ -12,7 +12,8 @@ const KEYS: usize = 1_000;
 fn cache(process_limit: &str) -> (Server, Client<TcpStream>) {
     let limits = ["--maxmemory", "32mb", "--maxmemory-process", process_limit];
     let others = ["--maxmemory-policy", "allkeys-lru", "--enable-debug-command", "yes"];
-    let server = Server::start(&[limits, others].concat());
+    // The tests approach the limit closely, so the process has no room for further event loops.
+    let server = Server::start(&[&limits[..], &others, &["--io-threads", "2"]].concat());
     let mut client = server.connect();
     let value = "x".repeat(VALUE_BYTES);
     for key in 0..KEYS {
