@@ -9,7 +9,7 @@ use rustix::net::{
     AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, connect, socket_with,
 };
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl Socket {
 
 fn connect_host(at: &HostPort, timeout: Option<Duration>) -> io::Result<Socket> {
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in (at.host.as_str(), at.port).to_socket_addrs()? {
+    for address in crate::resolve(&at.host, at.port)? {
         match connect_tcp(address, timeout) {
             Ok(socket) => return Ok(socket),
             Err(error) => failure = error,

@@ -11,9 +11,11 @@
 mod address;
 mod connect;
 mod link;
+mod resolve;
 mod socket;
 pub mod tls;
 
 pub use address::Address;
 pub use link::Link;
+pub use resolve::resolve;
 pub use socket::{Read, Socket};

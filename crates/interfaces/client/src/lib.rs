@@ -44,9 +44,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use thiserror::Error;
 pub use tls_options::TlsOptions;
-pub use transport::Address;
 pub use transport::tls;
 use transport::tls::Connector;
+pub use transport::{Address, resolve};
 use transport::{Read, Socket};
 
 /// Maximum number of nodes that a tool queries at once. It exceeds a third of 1,000 nodes, so that a lost zone costs one

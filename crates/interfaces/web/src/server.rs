@@ -11,7 +11,7 @@ use hyper::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::{net, runtime, task, time};
@@ -39,7 +39,7 @@ pub fn listen(host: &str, port: u16) -> io::Result<TcpListener> {
         // On a dual-stack host, the IPv6 address also accepts IPv4 connections.
         [IpAddr::from([0u16; 8]), IpAddr::from([0u8; 4])].map(|ip| (ip, port).into()).into()
     } else {
-        (host, port).to_socket_addrs()?.collect()
+        transport::resolve(host, port)?.collect()
     };
     TcpListener::bind(&addresses[..])
 }

@@ -5,7 +5,7 @@
 
 use conf::Settings;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 
 /// The maximum number of addresses used per host name.
 const ADDRESSES_MAX: usize = 16;
@@ -37,7 +37,7 @@ impl BindEntry {
             _ => {}
         }
         let mut addresses = Vec::new();
-        for address in (self.name.as_str(), port).to_socket_addrs()?.take(ADDRESSES_MAX) {
+        for address in transport::resolve(&self.name, port)?.take(ADDRESSES_MAX) {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -75,7 +75,7 @@ pub fn sources(bind_source_addr: &str) -> Vec<IpAddr> {
     if bind_source_addr.is_empty() {
         return Vec::new();
     }
-    let found = (bind_source_addr, 0).to_socket_addrs().inspect_err(|error| {
+    let found = transport::resolve(bind_source_addr, 0).inspect_err(|error| {
         let reason = base::reason(error);
         tracing::warn!("Connecting without bind-source-addr {bind_source_addr}: {reason}");
     });

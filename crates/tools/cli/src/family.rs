@@ -1,7 +1,6 @@
 //! Address family preference: `-4` and `-6`.
 
 use client::Address;
-use std::net::ToSocketAddrs;
 
 /// The preferred IP address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +12,7 @@ pub(crate) enum Family {
 /// Resolves a host name to its first IP address of the preferred family. Returns `address` unchanged if there is none.
 pub(crate) fn preferred(address: &Address, family: Option<Family>) -> Address {
     if let (Address::Tcp(at), Some(family)) = (address, family)
-        && let Ok(mut found) = (at.host.as_str(), at.port).to_socket_addrs()
+        && let Ok(mut found) = client::resolve(&at.host, at.port)
         && let Some(found) = found.find(|found| match family {
             Family::V4 => found.is_ipv4(),
             Family::V6 => found.is_ipv6(),

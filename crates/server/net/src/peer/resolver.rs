@@ -8,7 +8,7 @@ use base::lock::{Mutex, Rank};
 use base::thread::{self, OnPanic};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
 
 /// The maximum number of concurrent lookups.
@@ -18,7 +18,7 @@ const NAMES_MAX: usize = 4_096;
 
 /// The resolver of the process.
 pub(super) static SYSTEM: LazyLock<Resolver> =
-    LazyLock::new(|| Resolver::new(|host| Ok((host, 0).to_socket_addrs()?.collect())));
+    LazyLock::new(|| Resolver::new(|host| Ok(transport::resolve(host, 0)?.collect())));
 
 type Query = fn(&str) -> io::Result<Vec<SocketAddr>>;
 

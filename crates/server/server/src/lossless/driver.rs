@@ -11,7 +11,7 @@ use engine::connections::blocking::Waiter;
 use engine::services::LosslessRequest;
 use net::wake::Wake;
 use quorum::{Change, ChangeError, LogSettings, Membership, Quorum, Settings, SwitchoverError};
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
@@ -257,7 +257,7 @@ fn bootstrap(node: &Node, mut others: Vec<HostPort>) -> Change {
 
 /// Returns the local IP address of a connection to `to`. Connecting a UDP socket selects it without sending anything.
 fn source_address(node: &Node, to: &HostPort) -> Option<String> {
-    let to: SocketAddr = (to.host.as_str(), to.port).to_socket_addrs().ok()?.next()?;
+    let to: SocketAddr = transport::resolve(&to.host, to.port).ok()?.next()?;
     let sources = net::sources(&node.settings().bind_source_addr.string());
     if let Some(source) = sources.iter().find(|source| source.is_ipv4() == to.is_ipv4()) {
         return Some(source.to_string());

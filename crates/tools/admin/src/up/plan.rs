@@ -7,7 +7,7 @@ use super::files::NodeFiles;
 use base::HostPort;
 use conf::Settings;
 use placement::Rules;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 
 /// The maximum number of nodes in a group.
 pub(super) const NODES_MAX: u16 = 16;
@@ -349,8 +349,7 @@ pub(super) fn announced_address(bind: &[String]) -> Result<String, String> {
             )
         });
     }
-    let found = (first, 0)
-        .to_socket_addrs()
+    let found = transport::resolve(first, 0)
         .map_err(|error| format!("--bind {first}: {}", base::reason(&error)))?;
     let found = found.map(|address| address.ip()).min_by_key(IpAddr::is_ipv6);
     found

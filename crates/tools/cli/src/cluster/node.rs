@@ -9,7 +9,7 @@ use client::slots::Slots;
 use client::{Client, ClientError};
 use resp::Value;
 use std::fmt::{self, Write};
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
@@ -173,7 +173,7 @@ impl Node {
         if host.parse::<IpAddr>().is_ok() {
             return host;
         }
-        let found = (host.as_str(), self.port).to_socket_addrs();
+        let found = client::resolve(&host, self.port);
         let resolved: Vec<IpAddr> = found.into_iter().flatten().map(|at| at.ip()).collect();
         // The node may not listen on every address of its name, and the name may only resolve inside the cluster.
         let connected = self.peer;

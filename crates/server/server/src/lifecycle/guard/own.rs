@@ -17,7 +17,7 @@ use base::HostPort;
 use conf::Settings;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::time::Duration;
 
 const NLMSG_ERROR: u16 = 2;
@@ -78,8 +78,7 @@ impl<'s> OwnAddresses<'s> {
         }
         let is_our_port = address.port == self.port || address.port == self.announced_port;
         is_our_port
-            && (address.host.as_str(), address.port)
-                .to_socket_addrs()
+            && transport::resolve(&address.host, address.port)
                 .is_ok_and(|mut found| found.any(|found| self.is_at(found.ip().to_canonical())))
     }
 
