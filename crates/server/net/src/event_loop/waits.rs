@@ -53,9 +53,11 @@ impl WaitLists {
     /// Returns the time of the next recheck or retry.
     pub(super) fn wake_at(&self) -> Option<Millis> {
         let postponed = (!self.postponed.is_empty()).then_some(self.retry_at);
-        let poll = (!self.for_memory.is_empty()).then_some(self.poll_at);
-        let recheck = self.by_time.first().map(|(at, _)| *at);
-        [postponed, poll, recheck].into_iter().flatten().min()
+        let next = self.by_time.first().map(|(at, _)| *at).into_iter().chain(postponed).min();
+        if self.for_memory.is_empty() {
+            return next;
+        }
+        Some(next.map_or(self.poll_at, |at| at.min(self.poll_at)))
     }
 
     /// Adds a connection to those whose demands are polled.
