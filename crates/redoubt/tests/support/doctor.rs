@@ -15,6 +15,5 @@ pub fn doctor(args: &[&str]) -> (Option<i32>, String) {
 }
 
 pub fn start(args: &[&str]) -> Server {
-    // With huge pages, the arenas of many event loops would be reported as fragmentation.
-    Server::start(&[&["--io-threads", "2"], args, &QUIET].concat())
+    Server::start(&[args, &QUIET].concat())
 }

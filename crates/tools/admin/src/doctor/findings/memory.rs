@@ -167,8 +167,13 @@ pub(super) fn fragmented(topology: &Topology, findings: &mut Vec<Finding>) {
     for server in &topology.servers {
         let used = server.number("used_memory");
         let rss = server.number("used_memory_rss");
-        let waste = rss.saturating_sub(used);
-        if waste < WASTE_BYTES_MIN || !is_above(rss, used, WASTE_RATIO_PERCENT) {
+        // The fixes release only pages that the allocator holds, and not the untouched rest of a huge page.
+        let held = match server.number("allocator_resident") {
+            0 => rss,
+            resident => resident.min(rss),
+        };
+        let waste = held.saturating_sub(used);
+        if waste < WASTE_BYTES_MIN || !is_above(held, used, WASTE_RATIO_PERCENT) {
             continue;
         }
         findings.push(Finding {
@@ -288,6 +293,17 @@ mod tests {
         assert_eq!(names(no_limit, &topology(&fields(25, 1))), [""; 0]);
         let findings = found(no_limit, &topology(&fields(25, 0)));
         assert_eq!(words(&findings[0])[0], format!("1: CONFIG SET maxmemory {}", 24u64 << 30));
+    }
+
+    #[test]
+    fn memory_that_the_allocator_does_not_hold_is_no_fragmentation() {
+        for (resident, expected) in [(30, 0), (2_900, 1)] {
+            let [used, rss, resident] = [6_u64 << 20, 3_000 << 20, resident << 20];
+            let fields = format!(
+                "used_memory:{used}\r\nused_memory_rss:{rss}\r\nallocator_resident:{resident}"
+            );
+            assert_eq!(names(fragmented, &topology(&fields)).len(), expected, "{fields}");
+        }
     }
 
     #[test]
