@@ -221,7 +221,7 @@ impl Operator {
             .with_config(Config::default().concurrency(GROUPS_AT_ONCE))
             .owns(pods, config().labels(&format!("redoubt.io/kind={}", kind.name)));
         let round = move |object: Arc<DynamicObject>, operator: Arc<Operator>| async move {
-            Ok::<_, Infallible>(Action::requeue(operator.reconcile(kind, &object).await))
+            Ok::<_, Infallible>(Action::requeue(Box::pin(operator.reconcile(kind, &object)).await))
         };
         // `reconcile` has already handled its failures.
         let never = |_, _: &Infallible, _| Action::await_change();
@@ -242,7 +242,7 @@ impl Operator {
                 continue;
             };
             for object in found {
-                self.reconcile(kind, &object).await;
+                Box::pin(self.reconcile(kind, &object)).await;
             }
         }
     }
