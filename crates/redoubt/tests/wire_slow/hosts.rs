@@ -117,7 +117,9 @@ fn links_to_other_shards_leave_descriptors_for_a_save() {
     let replies: Vec<_> = clients.iter_mut().map(Client::reply).collect();
     let errors: Vec<_> = replies.iter().filter_map(|reply| reply.as_error()).collect();
     assert!((1..64).contains(&errors.len()), "{replies:?}");
-    assert!(errors.iter().all(|error| error.contains("Too many open files")), "{errors:?}");
+    // The texts of EMFILE in glibc and musl.
+    let texts = ["Too many open files", "No file descriptors available"];
+    assert!(errors.iter().all(|error| texts.iter().any(|text| error.contains(text))), "{errors:?}");
     check_saves(&mut admin);
 }
 

@@ -261,8 +261,9 @@ fn check(server: &Server, cap_bytes: u64, name: &str, command: &Command, texts: 
 }
 
 fn check_all(commands: impl IntoIterator<Item = &'static Command>) {
+    // Each further event loop would raise the peak when it gets its first client.
     let options = "--maxmemory 32mb --maxmemory-request 4mb --request-work-limit 1000000 --proto-max-bulk-len 8mb \
-                   --repl-diskless-sync-delay 0 --loglevel nothing";
+                   --repl-diskless-sync-delay 0 --loglevel nothing --io-threads 2";
     let server = Server::start(&options.split(' ').collect::<Vec<_>>());
     let cap_bytes = peak_bytes(&server).unwrap() + MEMORY_CAP_BYTES;
     let mut texts = vec!["x".repeat(LARGE_BYTES)];

@@ -44,7 +44,9 @@ fn the_memory_estimate_matches_a_filled_server() {
         ("set", "sadd", 200, 19),
         ("list", "rpush", 300, 40),
     ] {
-        let server = Server::start(&[]);
+        // The buffers of further event loops would count as data.
+        let loops = ["--io-threads", "2"];
+        let server = Server::start(&loops);
         let mut client = server.connect();
         let empty = server.info("used_memory");
         let keys = ELEMENTS / elements;
@@ -81,7 +83,7 @@ fn the_memory_estimate_matches_a_filled_server() {
         // Loaded values have no spare capacity.
         let dir = server.kill();
         let snapshot = data(&[dir.path().join("dump.rdb").to_str().unwrap()]);
-        let loaded = Server::start_in(dir, &[]).ok().unwrap();
+        let loaded = Server::start_in(dir, &loops).ok().unwrap();
         await_close(snapshot, || loaded.info("used_memory") - empty, &format!("a loaded {kind}"));
     }
 }

@@ -7,7 +7,8 @@ use std::thread;
 const MEGABYTE: u64 = 1 << 20;
 
 fn start(options: &str) -> Server {
-    let common = "--maxmemory-process 96mb --enable-debug-command yes";
+    // The sizes of the requests leave no room for the memory of further event loops.
+    let common = "--io-threads 2 --maxmemory-process 96mb --enable-debug-command yes";
     Server::start(&common.split(' ').chain(options.split_whitespace()).collect::<Vec<_>>())
 }
 

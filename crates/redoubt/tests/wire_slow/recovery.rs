@@ -233,7 +233,8 @@ fn sync_waits_for_a_backup_that_reads_from_a_replica() {
     let site = Site::new();
     let replica = Server::start(&["--repl-diskless-sync-delay", "0"]);
     replica.connect().call(&["replicaof", "127.0.0.1", &site.server.port.to_string()]);
-    site.server.wait_for_info("connected_slaves", 1);
+    // The backup would pass over a replica that is still in its first sync.
+    assert_eq!(site.server.connect().call(&["wait", "1", "0"]).as_integer(), Some(1));
     // The permissions that the manual lists.
     for server in [&site.server, &replica] {
         let rules = ["on", ">pw", "+psync", "+replconf", "+ping", "+info", "+cluster|nodes"];

@@ -15,7 +15,8 @@ fn filled(prefix: &str, options: &str) -> Server {
 }
 
 fn arguments(options: &str) -> Vec<&str> {
-    let common = "--maxmemory 24mb --enable-debug-command yes --repl-diskless-sync-delay 0 --rdbcompression no";
+    // The sizes leave no room for the memory of further event loops.
+    let common = "--io-threads 2 --maxmemory 24mb --enable-debug-command yes --repl-diskless-sync-delay 0 --rdbcompression no";
     common.split(' ').chain(options.split_whitespace()).collect()
 }
 
