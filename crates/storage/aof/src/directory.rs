@@ -314,8 +314,11 @@ impl Directory {
             return Ok(());
         }
         for piece in std::mem::take(&mut manifest.history) {
-            // The file may already have been deleted.
-            let _ = self.disk.remove(&self.file(&piece.name));
+            // An earlier release, or Redis, may have used the name of a history file again.
+            if manifest.pieces().all(|listed| listed.name != piece.name) {
+                // The file may already have been deleted.
+                let _ = self.disk.remove(&self.file(&piece.name));
+            }
         }
         self.write_manifest(manifest)
     }
@@ -368,6 +371,23 @@ mod tests {
         file.write_all(b"REDIS2").and_then(|()| file.sync()).map_err(failed("", &path))?;
         directory.write_manifest(&manifest)?;
         directory.sweep(&mut manifest)
+    }
+
+    #[test]
+    fn the_open_file_is_never_deleted_as_history() {
+        let retired = "file appendonly.aof.2.base.rdb seq 2 type b\n\
+                       file appendonly.aof.1.incr.aof seq 1 type h\n";
+        let mut continued = Manifest::parse(retired.as_bytes()).unwrap();
+        assert_eq!(continued.next_increment("appendonly.aof"), "appendonly.aof.2.incr.aof");
+        let reused = format!("{retired}file appendonly.aof.1.incr.aof seq 1 type i\n");
+        for mut manifest in [continued, Manifest::parse(reused.as_bytes()).unwrap()] {
+            let (disk, _) = rewritten();
+            for piece in manifest.pieces() {
+                disk.put(&directory(&disk).file(&piece.name), b"data");
+            }
+            directory(&disk).sweep(&mut manifest).unwrap();
+            assert_eq!(directory(&disk).open().unwrap(), Some(manifest));
+        }
     }
 
     #[test]

@@ -179,7 +179,11 @@ impl Manifest {
 
     /// Adds the next incremental file for `name`.
     pub fn next_increment(&mut self, name: &str) -> &str {
-        self.increment_seq += 1;
+        // A crash during a rewrite can leave a manifest whose incremental files are all history. Their numbers must not be used
+        // again, because the new file would be deleted with them.
+        let retired = self.history.iter().filter(|piece| piece.name.ends_with(".incr.aof"));
+        let last_seq = retired.map(|piece| piece.seq).fold(self.increment_seq, u64::max);
+        self.increment_seq = last_seq.saturating_add(1);
         let name = format!("{name}.{}.incr.aof", self.increment_seq);
         self.increments.push(ManifestEntry {
             name,
