@@ -45,11 +45,11 @@ struct Report(Value);
 impl Report {
     fn of(args: &[&str]) -> Report {
         let (code, text) = doctor(&[&["--json"], args].concat());
-        Report::parse(code, text)
+        Report::parse(code, &text)
     }
 
-    fn parse(code: Option<i32>, text: String) -> Report {
-        let report = Report(serde_json::from_str(&text).expect(&text));
+    fn parse(code: Option<i32>, text: &str) -> Report {
+        let report = Report(serde_json::from_str(text).expect(text));
         assert_eq!(code == Some(0), report.names().is_empty(), "{text}");
         report
     }

@@ -115,7 +115,7 @@ fn links_to_other_shards_leave_descriptors_for_a_save() {
         endpoint::send(client, "watch {foo}");
     }
     let replies: Vec<_> = clients.iter_mut().map(Client::reply).collect();
-    let errors: Vec<_> = replies.iter().filter_map(|reply| reply.as_error()).collect();
+    let errors: Vec<_> = replies.iter().filter_map(resp::Value::as_error).collect();
     assert!((1..64).contains(&errors.len()), "{replies:?}");
     // The texts of EMFILE in glibc and musl.
     let texts = ["Too many open files", "No file descriptors available"];

@@ -38,7 +38,7 @@ fn assert_healthy(primary: &Server, replica: &Server, args: &[&str]) {
         output
     });
     let (code, text) = report;
-    let report = Report::parse(code, text);
+    let report = Report::parse(code, &text);
     assert!(report.names().is_empty() && report.0["complete"] == true, "{}", report.0);
     assert_eq!(report.results(replica), ["passed"; 5], "{}", report.0);
 }
