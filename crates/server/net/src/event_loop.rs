@@ -30,7 +30,7 @@ mod waits;
 
 pub use handle::{EventLoop, LoopHandle, Loops, make_loops};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, Suspension};
 use crate::driver::{Driver, Event, SendCompletion};
 use crate::forwarding::Forwarder;
 use crate::listener::Listener;
@@ -286,7 +286,12 @@ impl LoopState<'_> {
                 connection.drop_output();
                 self.end(slot);
                 has_more = true;
-            } else if connection.unsent() > 0 || connection.closing || connection.ended {
+            } else if connection.unsent() > 0
+                || connection.closing
+                || connection.ended
+                // The write phase resumes a client that has read its replies, and this send may have been the last.
+                || connection.hold == Suspension::Unread
+            {
                 self.mark_dirty(slot);
                 has_more = true;
             }
