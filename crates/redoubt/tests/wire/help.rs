@@ -14,6 +14,17 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(output_text).unwrap())
 }
 
+/// Returns the version of the binary under test.
+fn version() -> String {
+    if harness::variant::program().is_none() {
+        base::version::set_commit(env!("REDOUBT_COMMIT"));
+        return base::version::full().to_owned();
+    }
+    // A prebuilt binary has a commit of its own.
+    let (_, line) = run(Command::new(Server::program()).arg("--version"));
+    line.split_whitespace().last().unwrap().to_owned()
+}
+
 /// Runs `check` for every tool, invoked as a subcommand and through symbolic links.
 fn all(check: impl Fn(&str, &dyn Fn() -> Command)) {
     let dir = tempfile::tempdir().unwrap();
@@ -81,8 +92,7 @@ fn own_commands_print_help_to_standard_output_and_usage_errors_to_standard_error
         let (code, out, error) = output("--help");
         assert!(out.contains(&format!("Usage: redoubt {name} ")), "{out}");
         assert_eq!((code, error.as_str()), (Some(0), ""), "{name}");
-        base::version::set_commit(env!("REDOUBT_COMMIT"));
-        let version = format!("redoubt {name} {}\n", base::version::full());
+        let version = format!("redoubt {name} {}\n", version());
         assert_eq!(output("--version"), (Some(0), version, String::new()));
         let (code, out, error) = output("--bogus=hunter2");
         assert!(error.contains("--bogus"), "{name}: {error}");
