@@ -447,6 +447,8 @@ impl<'n> LoopState<'n> {
         {
             base::thread::fail(&format!("cannot watch the links to other nodes: {error}"));
         }
+        // This driver must not receive input unchecked if the replaced one could not.
+        self.driver.force_direct_reads(self.waits.reads_directly_until.is_some());
         (0..self.slots.len()).for_each(|slot| self.register(slot));
     }
 }
