@@ -3,6 +3,7 @@
 //! They speed up lookups, but make memory resident that no allocation uses, and that no purge releases. Near the limit, each
 //! purge is also undone by the next page fault. They are therefore used only on request, and only while memory is ample.
 
+use super::process::startup_limit_bytes;
 use super::usage;
 use conf::Settings;
 
@@ -19,10 +20,7 @@ pub fn configure(settings: &Settings, loops: usize) {
         disable();
         return;
     }
-    let limit_bytes = match settings.maxmemory_process.count() {
-        0 => base::host::memory_limit_bytes().unwrap_or(u64::MAX),
-        bytes => bytes,
-    };
+    let limit_bytes = startup_limit_bytes(settings);
     let needed_bytes = (loops as u64 + OTHER_THREADS)
         * PAGES_PER_THREAD
         * base::host::huge_page_bytes()

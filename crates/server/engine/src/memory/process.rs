@@ -1,12 +1,21 @@
 //! The state of the budget of the process, which [`super::pressure`] maintains.
 
 use crate::telemetry::counter::Counter;
+use conf::Settings;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 /// The number of event loops whose unmeasured memory fits between the levels.
 pub(super) const MARGIN_LOOPS: u64 = 8;
+
+/// Returns the limit of the process for decisions that precede the node, which reads it again while it runs.
+pub fn startup_limit_bytes(settings: &Settings) -> u64 {
+    match settings.maxmemory_process.count() {
+        0 => base::host::memory_limit_bytes().unwrap_or(u64::MAX),
+        bytes => bytes,
+    }
+}
 
 /// The limit of the process, from which all levels derive.
 #[derive(Clone, Copy, Debug)]

@@ -74,10 +74,7 @@ pub(super) fn loop_count(settings: &Settings, is_configured: bool) -> usize {
     let cores = named.map_or(cores, |named| named.min(cores));
     let requested = usize::try_from(settings.io_threads.get()).unwrap_or(1);
     let wanted = if is_configured { requested } else { cores }.clamp(1, LOOPS_MAX);
-    let limit_bytes = match settings.maxmemory_process.count() {
-        0 => base::host::memory_limit_bytes().unwrap_or(u64::MAX),
-        bytes => bytes,
-    };
+    let limit_bytes = engine::memory::process::startup_limit_bytes(settings);
     let count = wanted.min(affordable_loops(limit_bytes, settings.maxmemory.count()));
     if count < wanted {
         tracing::warn!(
