@@ -38,6 +38,7 @@ use parts::PartSink;
 pub use piece::{Piece, RawKeys};
 use record::unsupported;
 use source::Source;
+use std::collections::BTreeMap;
 use std::{io, mem};
 use structures::lzf::LzfError;
 use template::Templates;
@@ -135,6 +136,13 @@ pub enum LoadedValue {
     ExpiringSet(Vec<(Vec<u8>, Option<Millis>)>),
     /// Members and scores, none of which is NaN. Duplicates are not detected.
     SortedSet(Vec<(Vec<u8>, f64)>),
+    /// A sorted set with member expiry, from a payload.
+    ExpiringSortedSet {
+        /// The members and scores, as in [`LoadedValue::SortedSet`].
+        members: Vec<(Vec<u8>, f64)>,
+        /// The expiry of each member that has one.
+        expiries: BTreeMap<Vec<u8>, Millis>,
+    },
     /// Alternating members and scores in a listpack with an even number of elements.
     SortedSetPack(Vec<u8>),
     /// The fields of a hash. Duplicates are not detected.

@@ -4,12 +4,16 @@
 //! type: u8   value   version: u16 little-endian   CRC-64 of the preceding bytes: u64 little-endian
 //! ```
 //!
+//! The value of a set or sorted set is followed by the expiries of its members, in the auxiliary fields of a snapshot. Redis,
+//! Valkey and earlier releases stop reading at the end of the value.
+//!
 //! The payload of FUNCTION DUMP contains function library records instead of the type and value.
 
 use crate::checksum::Checksum;
 use crate::format::{self, Dialect, opcode, value_type};
 use crate::load::{HashField, Item, LoadedValue, Loader, RawKeys};
 use crate::save::{Encoder, SavedField, SavedValue};
+use base::Millis;
 use structures::Item as Element;
 
 /// The length of the version and the checksum.
@@ -31,11 +35,23 @@ pub enum RestoreError {
 
 /// Returns the payload of `value`. It has Valkey's RDB version only if Redis cannot read it.
 pub fn dump(encoder: &mut Encoder, value: SavedValue<'_>) -> Vec<u8> {
+    dump_with_member_expiry(encoder, value, std::iter::empty())
+}
+
+/// Like [`dump`], for a value whose encoding lacks the expiries of the given `members`.
+pub fn dump_with_member_expiry<'a>(
+    encoder: &mut Encoder,
+    value: SavedValue<'_>,
+    members: impl Iterator<Item = (&'a [u8], Millis)>,
+) -> Vec<u8> {
     let dialect = encoder.dialect();
     let kind = value.kind(dialect);
     let is_valkeys = dialect == Dialect::Valkey && kind == value_type::VALKEY_HASH;
     let mut out = vec![kind];
     encoder.push_value(&mut out, value);
+    for (member, at) in members {
+        encoder.encode_member_expiry(&mut out, member, at);
+    }
     with_footer(out, if is_valkeys { dialect } else { Dialect::Redis })
 }
 
@@ -103,7 +119,8 @@ pub fn restore(
 ) -> Result<LoadedValue, RestoreError> {
     let (body, version) = split_footer(payload, verify)?;
     let mut loader = Loader::of_value(body, body.len(), version).keep_modules(modules);
-    loader.typed_value().map_err(|_| RestoreError::BadData)
+    let value = loader.typed_value().map_err(|_| RestoreError::BadData)?;
+    Ok(loader.with_member_expiry(value))
 }
 
 /// Returns the source code of the function libraries in a FUNCTION DUMP payload.
@@ -159,7 +176,6 @@ fn checksum(bytes: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::Millis;
 
     /// Matches the dump by Valkey 9.1.2 of a hash with the fields f and g, where g expires. Only the order may differ.
     #[test]

@@ -131,10 +131,23 @@ impl Record {
         Ok(Contents { elements, metadata })
     }
 
+    /// Returns the record of a set or sorted set without the expiries of its members, if it has any.
+    fn without_member_expiry(&self) -> Option<Record> {
+        let value = self.decode().filter(has_member_expiry)?;
+        let entry = image::entry(b"", value, None, &Limits::default()).ok()?.entry;
+        let value = image::saved(&entry, rdb::DataTypes::default());
+        let payload = rdb::payload::dump(&mut rdb::Encoder::new(false), value);
+        Some(Record { payload, ..*self })
+    }
+
     fn expires_by(&self, horizon: Millis) -> bool {
         self.expire_at.is_some_and(|at| at <= horizon)
             || self.contents(horizon) == Err(image::BadValue::Empty)
     }
+}
+
+fn has_member_expiry(value: &LoadedValue) -> bool {
+    matches!(value, LoadedValue::ExpiringSet(_) | LoadedValue::ExpiringSortedSet { .. })
 }
 
 /// Returns the digest of the elements if that of `DEBUG DIGEST-VALUE` is unsuitable: it covers every gap of a sparse array, and
@@ -174,6 +187,13 @@ fn normalize(value: &mut LoadedValue, horizon: Millis) -> ValueDigest {
         LoadedValue::ExpiringSet(members) => {
             members.retain(|(_, at)| is_live(*at));
             members.iter().fold(digest, |digest, (member, at)| with_expiry(digest, member, *at))
+        }
+        LoadedValue::ExpiringSortedSet { members, expiries } => {
+            members.retain(|(member, _)| is_live(expiries.get(member).copied()));
+            expiries.retain(|_, at| is_live(Some(*at)));
+            expiries
+                .iter()
+                .fold(digest, |digest, (member, at)| with_expiry(digest, member, Some(*at)))
         }
         LoadedValue::Stream(stream) => stream_state(digest, stream),
         LoadedValue::Array { cursor, .. } => digest.part(&cursor.to_be_bytes()),
@@ -228,6 +248,12 @@ pub(crate) fn compare(
 fn compare_values(original: &Record, copy: &Record, horizon: Millis) -> Option<Difference> {
     if original.body() == copy.body() {
         return None;
+    }
+    // KeyDB and earlier releases replicate the expiries of members, but omit them from their payloads.
+    if let Some(copy) = copy.without_member_expiry()
+        && !original.decode().as_ref().is_some_and(has_member_expiry)
+    {
+        return compare_values(original, &copy, horizon);
     }
     match (original.contents(horizon), copy.contents(horizon)) {
         (Ok(one), Ok(other)) if one == other => None,
@@ -315,6 +341,27 @@ mod tests {
             assert!(!difference.is_expected(Method::Tracking));
         }
         assert!(!Difference::Value.is_expected(Method::Replication));
+    }
+
+    #[test]
+    fn member_expiry_is_compared_if_the_original_shows_it() {
+        let set = b"\x02\x01\x01m".to_vec();
+        let sorted_set = [b"\x05\x01\x01m", &1.5_f64.to_le_bytes()[..]].concat();
+        for value in [set, sorted_set] {
+            let expiring = |at: &str| {
+                let fields = b"\xfa\x13keydb-subexpire-key\x01m\xfa\x14keydb-subexpire-when\x07";
+                record(&[&value, &fields[..], at.as_bytes()].concat(), 10, None)
+            };
+            let plain = record(&value, 10, None);
+            let differs = Some(Difference::Value);
+            assert_eq!(compare(Some(&plain), Some(&expiring("9000000")), NOW), None);
+            assert_eq!(compare(Some(&expiring("9000000")), Some(&plain), NOW), differs);
+            assert_eq!(
+                compare(Some(&expiring("9000000")), Some(&expiring("9000001")), NOW),
+                differs
+            );
+            assert_eq!(compare(Some(&expiring("1000001")), None, NOW), None);
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::value::Value;
 use engine::Context;
 use engine::args::Request;
 use engine::data::image;
-use rdb::{Encoder, payload};
+use rdb::Encoder;
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -147,7 +147,7 @@ fn log_document(cx: &mut Context<'_>, key: &[u8]) {
     let db = cx.keys.db;
     let Some(entry) = cx.keys.peek(key) else { return };
     let mut encoder = Encoder::new(cx.node.settings().rdbcompression.get());
-    let payload = payload::dump(&mut encoder, image::saved(entry, cx.node.data_types()));
+    let payload = image::dump(&mut encoder, entry, cx.node.data_types());
     let expire_at = entry.expire_at().map_or(0, |at| at.0).to_string();
     let command = [b"RESTORE", key, expire_at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
     cx.effects.log_instead(db, &command);

@@ -8,7 +8,7 @@ use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::{DbId, DbKind, Entry, StoredEntry};
 use persist::snapshot;
-use rdb::{Encoder, payload};
+use rdb::Encoder;
 use spec::{Arg, CommandSpec, DatabaseUse, Flag, Group, KeyFlag, KeySpec, ReplyShape};
 use values::Relink;
 
@@ -114,10 +114,8 @@ fn copy(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 /// Replicates the creation of `entry` at `key` as RESTORE.
 fn log_as_restore(cx: &mut Context<'_>, db: DbId, key: &[u8], entry: &Entry) {
     let dialect = snapshot::dialect(cx.node.settings());
-    let payload = payload::dump(
-        &mut Encoder::new(true).with_dialect(dialect),
-        image::saved(entry, cx.node.data_types()),
-    );
+    let payload =
+        image::dump(&mut Encoder::new(true).with_dialect(dialect), entry, cx.node.data_types());
     let at = entry.expire_at().map_or(0, |at| at.0).to_string();
     cx.effects.log_instead(db, &[b"RESTORE", key, at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
 }

@@ -100,7 +100,7 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
     let types = cx.node.data_types();
     let serialize = |entry: &Entry| {
         if includes_links {
-            payload::dump(&mut encoder, image::saved(entry, types))
+            image::dump(&mut encoder, entry, types)
         } else {
             detached_payload(&mut encoder, entry, types)
         }
@@ -124,7 +124,7 @@ fn dump(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 pub(super) fn detached_payload(encoder: &mut Encoder, entry: &Entry, types: DataTypes) -> Vec<u8> {
     match extension_value(entry).and_then(|value| value.relinked(Relink::Detached)) {
         Some(value) => payload::dump(encoder, SavedValue::Extension(&value)),
-        None => payload::dump(encoder, image::saved(entry, types)),
+        None => image::dump(encoder, entry, types),
     }
 }
 
@@ -271,7 +271,7 @@ fn restore(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
 
 #[cfg(test)]
 mod tests {
-    use crate::harness::Server;
+    use crate::harness::{Server, expiries};
 
     /// The payload that Redis 7.0.15 produces for the string `v`.
     const STRING: &[u8] = b"\x00\x01v\x0a\x00\x91\x08\xce\xb2\x19\x38\x8a\xce";
@@ -318,6 +318,20 @@ mod tests {
             server.line(&format!("del {key}"));
             assert_eq!(restore(&mut server, &format!("restore {key} 0"), &bytes, ""), "+OK\r\n");
             assert!(server.contents() == held, "{line}");
+        }
+    }
+
+    #[test]
+    fn members_retain_their_expiry() {
+        for create in ["sadd k 1 2 3", "sadd k 1 b c", "zadd k 0 1 0.5 b"] {
+            let mut server = Server::new();
+            server.line(create);
+            server.check("pexpirememberat k 1 99999999999999", ":1\r\n");
+            let bytes = dump(&mut server, "k");
+            assert_eq!(restore(&mut server, "restore copy 0", &bytes, ""), "+OK\r\n");
+            let expected = [(b"1".to_vec(), base::Millis(99_999_999_999_999))];
+            assert_eq!(expiries(&server, 0, b"copy"), expected, "{create}");
+            assert_eq!(server.line("sort copy alpha"), server.line("sort k alpha"), "{create}");
         }
     }
 

@@ -13,7 +13,7 @@ use engine::data::{image, links};
 use engine::effects::Event;
 use engine::{Args, Command, CommandError, CommandResult, Context};
 use keyspace::Slot;
-use rdb::{Encoder, payload};
+use rdb::Encoder;
 use spec::{
     Arg, BeginSearch, Category, CommandSpec, FindKeys, Flag, Group, KeyFlag, KeySpec, KeyWord,
     ReplyShape, Secrets,
@@ -115,7 +115,7 @@ fn migrate(cx: &mut Context<'_>, args: &mut Args<'_>) -> CommandResult {
             // A TTL of 0 would mean no expiry.
             let ttl_ms = entry.expire_at().map_or(0, |at| at.since(now).0.max(1));
             let payload = if linked.contains(key) {
-                payload::dump(&mut encoder, image::saved(entry, cx.node.data_types()))
+                image::dump(&mut encoder, entry, cx.node.data_types())
             } else {
                 detached_payload(&mut encoder, entry, cx.node.data_types())
             };

@@ -403,7 +403,7 @@ impl<'a> StoredKey<'a> {
 
     /// Returns the `DUMP` payload of `entry`.
     pub(super) fn dump(&self, entry: &Entry) -> Vec<u8> {
-        payload::dump(&mut Encoder::new(false), image::saved(entry, self.node.data_types()))
+        image::dump(&mut Encoder::new(false), entry, self.node.data_types())
     }
 
     /// The inverse of [`StoredKey::dump`].

@@ -18,7 +18,7 @@ use crate::keys::{INLINE_BYTES_MAX, Text, edit, module_entry, new_entry, new_tex
 use base::Millis;
 use conf::Settings;
 use keyspace::{Change, Entry};
-use rdb::{DataTypes, LoadedValue, SavedValue, StringRef};
+use rdb::{DataTypes, Encoder, LoadedValue, SavedValue, StringRef, payload};
 use std::sync::Arc;
 use structures::pack::Pack;
 use structures::{NewValue, ValueRef};
@@ -187,7 +187,12 @@ pub fn payload_memory_bytes(entry: &Entry) -> usize {
     3 * (boxed_bytes(entry) + elements)
 }
 
-/// Returns the value of `entry` in the form to save.
+/// Returns the `DUMP` payload of `entry`.
+pub fn dump(encoder: &mut Encoder, entry: &Entry, types: DataTypes) -> Vec<u8> {
+    payload::dump_with_member_expiry(encoder, saved(entry, types), expiring_members(entry))
+}
+
+/// Returns the value of `entry` in the form to save, which lacks its [`expiring_members`].
 pub fn saved(entry: &Entry, types: DataTypes) -> SavedValue<'_> {
     match resident_kind(entry) {
         Kind::List => saved_as::<List>(entry),
@@ -336,6 +341,10 @@ pub fn entry(
         }
         LoadedValue::SortedSet(members) => {
             collection(key, sorted_set::build(&members, limits.sorted_set), expire_at)
+        }
+        LoadedValue::ExpiringSortedSet { members, expiries } => {
+            let set = sorted_set::build_expiring(&members, &expiries, limits.sorted_set);
+            collection(key, set, expire_at)
         }
         LoadedValue::SortedSetPack(bytes) => {
             collection(key, sorted_set::build_packed(&bytes, limits.sorted_set), expire_at)

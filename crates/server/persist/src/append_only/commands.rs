@@ -12,7 +12,7 @@ use engine::data::image::{self, Limits};
 use engine::keys::{Text, kind_of, view};
 use keyspace::Entry;
 use rdb::file::IncrementalSync;
-use rdb::{Encoder, Item, LoadedKey, Loader, MemberExpiry, payload};
+use rdb::{Encoder, Item, LoadedKey, Loader, MemberExpiry};
 use std::error::Error;
 use std::io::BufReader;
 use std::path::Path;
@@ -147,10 +147,7 @@ fn requests(key: LoadedKey, out: &mut Vec<u8>) -> Result<(), image::BadValue> {
         Kind::Hash => hash(&key, &entry, out),
         Kind::Array => array(&key, &entry, out),
         Kind::Stream | Kind::Module => {
-            let bytes = payload::dump(
-                &mut Encoder::new(false),
-                image::saved(&entry, rdb::DataTypes::default()),
-            );
+            let bytes = image::dump(&mut Encoder::new(false), &entry, rdb::DataTypes::default());
             command(&[b"RESTORE", &key, b"0", &bytes], out);
         }
     }

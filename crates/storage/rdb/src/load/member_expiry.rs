@@ -1,8 +1,10 @@
 //! Member expiry in the `KeyDB` format: pairs of auxiliary fields after a key's record. The first field names a member,
 //! and the second gives its expiry time. An unpaired field is ignored.
 
-use crate::format::{MEMBER_EXPIRY_KEY, MEMBER_EXPIRY_WHEN};
+use super::{LoadedValue, Loader};
+use crate::format::{MEMBER_EXPIRY_KEY, MEMBER_EXPIRY_WHEN, opcode};
 use base::Millis;
+use std::collections::BTreeMap;
 
 /// The parser state for one pair of fields.
 #[derive(Debug, Default)]
@@ -25,6 +27,38 @@ impl MemberExpiry {
         }
         let at = std::str::from_utf8(&value).ok()?.parse().ok()?;
         member.filter(|_| name == MEMBER_EXPIRY_WHEN).map(|member| (member, Millis(at)))
+    }
+}
+
+impl Loader<'_> {
+    /// Adds the expiries that follow `value` in a payload to it. Other bytes after a value are ignored, as in Redis.
+    pub(crate) fn with_member_expiry(&mut self, value: LoadedValue) -> LoadedValue {
+        let mut pair = MemberExpiry::default();
+        let mut expiries = BTreeMap::new();
+        while let Some((name, field)) = self.auxiliary_field() {
+            expiries.extend(pair.take(&name, field));
+        }
+        if expiries.is_empty() {
+            return value;
+        }
+        // A collection with expiring members is never packed.
+        match value {
+            LoadedValue::Set(members) => {
+                let with_expiry = |member| {
+                    let at = expiries.remove(&member);
+                    (member, at)
+                };
+                LoadedValue::ExpiringSet(members.into_iter().map(with_expiry).collect())
+            }
+            LoadedValue::SortedSet(members) => LoadedValue::ExpiringSortedSet { members, expiries },
+            other => other,
+        }
+    }
+
+    /// Reads the name and value of an auxiliary field, if a complete one is next.
+    fn auxiliary_field(&mut self) -> Option<(Vec<u8>, Vec<u8>)> {
+        self.source.byte().ok().filter(|&first| first == opcode::AUX)?;
+        Some((self.bytes().ok()?, self.bytes().ok()?))
     }
 }
 

@@ -1,8 +1,10 @@
 //! Loading, saving and digests of sorted sets.
 
 use super::{BadValue, Image, Repair, WithRepair};
+use base::Millis;
 use conf::Settings;
 use rdb::SavedValue;
+use std::collections::BTreeMap;
 use structures::SortedBuilder;
 use structures::listpack::Listpack;
 use values::digest::ValueDigest;
@@ -37,6 +39,19 @@ pub(super) fn build(
     }
     // Insert in reverse order, so that the first duplicate wins.
     Ok((SortedSet::of_members(each.rev(), limits), Some(Repair::Duplicates)))
+}
+
+/// Like [`build`], with the `expiries` of some members.
+pub(super) fn build_expiring(
+    members: &[(Vec<u8>, f64)],
+    expiries: &BTreeMap<Vec<u8>, Millis>,
+    limits: SortedSetLimits,
+) -> Result<WithRepair<SortedSet>, BadValue> {
+    let (mut set, repaired) = build(members, limits)?;
+    for (member, at) in expiries {
+        set.set_expire_at(member, Some(*at));
+    }
+    Ok((set, repaired))
 }
 
 /// Adds the `members` that `builder` lacks. The loader has checked their scores.

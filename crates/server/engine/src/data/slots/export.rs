@@ -8,7 +8,7 @@ use crate::data::{image, links};
 use crate::node::Node;
 use base::{Millis, Offset};
 use keyspace::{ColdValue, DbId, DbOwner, ReadError, Residence, Shard, Slot};
-use rdb::{Encoder, payload};
+use rdb::Encoder;
 use std::collections::BTreeSet;
 use values::chunks::catch_read_error;
 
@@ -195,7 +195,7 @@ impl<'a> Serializer<'a> {
                 has_links = !links::linked_keys(entry).is_empty();
                 // The payload is copied into a request, and that into the buffer of the link.
                 self.check_room(key, 2 * image::payload_memory_bytes(entry))?;
-                catch_read_error(|| payload::dump(self.encoder, image::saved(entry, self.types)))?
+                catch_read_error(|| image::dump(self.encoder, entry, self.types))?
             }
         };
         self.bytes += payload.len();
@@ -216,7 +216,7 @@ impl<'a> Serializer<'a> {
     fn finish(mut self) -> Result<Vec<SerializedKey>, ReadError> {
         let entries = ColdValue::read_all(&self.cold_values, |_, entry| entry)?;
         for (at, entry) in self.cold_positions.into_iter().zip(entries) {
-            self.keys[at].payload = payload::dump(self.encoder, image::saved(&entry, self.types));
+            self.keys[at].payload = image::dump(self.encoder, &entry, self.types);
         }
         Ok(self.keys)
     }
