@@ -102,7 +102,7 @@ impl Server {
         node.set_mailboxes(mailboxes);
         let only = loops.pop().unwrap();
         let of_loop = Arc::clone(&node);
-        let thread = std::thread::spawn(move || only.run(&of_loop).unwrap());
+        let thread = std::thread::spawn(move || only.run(&of_loop, || ()).unwrap());
         Server { node, handle: Arc::clone(&handles[0]), thread: Some(thread), dir }
     }
 

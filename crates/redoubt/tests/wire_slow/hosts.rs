@@ -74,6 +74,19 @@ fn many_event_loops_leave_descriptors_for_all_clients_and_a_save() {
 }
 
 #[test]
+fn a_server_without_descriptors_for_its_event_loops_is_never_ready() {
+    // The limit covers the wakers of the event loops, but not their drivers.
+    let mut wrapper = vec!["prlimit", "--nofile=64:64"];
+    if rustix::process::geteuid().is_root() {
+        wrapper.extend(["setpriv", "--bounding-set=-sys_resource"]);
+    }
+    let started =
+        Server::start_under(&wrapper, tempfile::tempdir().unwrap(), &["--io-threads", "40"]);
+    let Err((_, output)) = started else { panic!("the server has started") };
+    assert!(output.contains("Too many open files") && !output.contains("Ready"), "{output}");
+}
+
+#[test]
 fn links_to_the_primary_leave_descriptors_for_a_save() {
     let primary = Server::start(&[]);
     let replica = replica_of(&primary, &["--replica-forward", "yes", "--io-threads", "16"]);

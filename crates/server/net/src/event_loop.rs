@@ -63,12 +63,12 @@ const SLOW_RETRY_MS: u64 = 2;
 const EXPIRY_PAUSE_MS: u64 = 1;
 
 impl EventLoop {
-    /// Runs the event loop until it is stopped.
+    /// Runs the event loop until it is stopped. Calls `on_start` once it has the resources that it needs.
     ///
     /// # Errors
     /// Returns errors of the driver itself. An error on one connection closes only that connection.
-    pub fn run(self, node: &Arc<Node>) -> io::Result<()> {
-        spare::run(self, node)
+    pub fn run(self, node: &Arc<Node>, on_start: impl FnOnce()) -> io::Result<()> {
+        spare::run(self, node, on_start)
     }
 }
 

@@ -79,7 +79,7 @@ impl Server {
             .into_iter()
             .map(|each| {
                 let node = Arc::clone(&node);
-                thread::spawn(move || each.run(&node).unwrap())
+                thread::spawn(move || each.run(&node, || ()).unwrap())
             })
             .collect();
         Server { node, handle, port, loops: handles, threads, dir }

@@ -172,12 +172,14 @@ impl SharedState {
 }
 
 /// Runs the event loop `home`, and returns when it has stopped on any thread.
-pub(super) fn run(home: EventLoop, node: &Arc<Node>) -> io::Result<()> {
+pub(super) fn run(home: EventLoop, node: &Arc<Node>, on_start: impl FnOnce()) -> io::Result<()> {
     let state = Mutex::new(Rank::Leaf, SharedState::default());
     let threads = Arc::new(LoopThreads { home, node: Arc::clone(node), state });
     let driver = threads.open_driver(threads.home.index == 0)?;
     node.connections().loops().note_multiplexer(driver.name());
-    threads.alternate(Some(LoopState::new(&threads, threads.new_worker()?, driver)))
+    let state = LoopState::new(&threads, threads.new_worker()?, driver);
+    on_start();
+    threads.alternate(Some(state))
 }
 
 /// Records that the driver of `connection` was replaced in the stall `number`.

@@ -378,23 +378,27 @@ pub(super) fn status_as(role: &LocalRole) -> String {
     }
 }
 
+/// Starts the event loops, and waits until each has its descriptors. The process exits if one does not get them.
 fn run_loops(
     node: &Arc<Node>,
     loops: Vec<net::EventLoop>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let mut threads = Vec::new();
+    let (started, starts) = channel();
     for (index, event_loop) in loops.into_iter().enumerate() {
         let node = Arc::clone(node);
+        let started = started.clone();
         let body = move || {
             net::take_slices(Slices::Short);
             place(&[&node.settings().server_cpulist]);
-            if let Err(error) = event_loop.run(&node) {
+            if let Err(error) = event_loop.run(&node, || started.send(()).unwrap_or_default()) {
                 thread::fail(&error.to_string());
             }
         };
         let thread = thread::spawn(&format!("loop-{index}"), OnPanic::ExitProcess, body);
         threads.push(thread.map_err(StartError::cannot("start an event loop thread"))?);
     }
+    starts.iter().take(threads.len()).for_each(drop);
     Ok(threads)
 }
 
