@@ -4,6 +4,7 @@ use super::PreparedRequest;
 use super::batch::lock_and_prefetch;
 use super::key_checks::ExecutionPath;
 use super::refusal::{admissible, is_foreign_protocol};
+use super::script::ScriptRequest;
 use super::worker::Worker;
 use crate::args::Request;
 use crate::command::{CommandEntry, Scope};
@@ -200,7 +201,7 @@ impl Worker<'_> {
         if scope == Scope::All {
             show_command(session, command.index);
             return if command.flags.has(Flag::RunsScript) {
-                self.run_script(session, command, prepared, request, out)
+                self.run_script(session, command, ScriptRequest { prepared, request }, out)
             } else {
                 self.run_exclusive(session, command, request, out)
             };

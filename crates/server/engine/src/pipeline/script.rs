@@ -59,17 +59,25 @@ impl From<CommandError> for Halt {
     }
 }
 
+/// A request that runs a script. As a separate parameter, `request` would be copied at the start of [`Worker::execute`], for
+/// every command.
+#[derive(Clone, Copy)]
+pub(super) struct ScriptRequest<'a> {
+    pub(super) prepared: &'a PreparedRequest,
+    pub(super) request: Request<'a>,
+}
+
 impl Worker<'_> {
-    /// Runs the script of `request` for a client.
+    /// Runs a script for a client.
     #[inline(never)]
     pub(super) fn run_script(
         &mut self,
         session: &mut Session,
         command: &'static CommandEntry,
-        prepared: &PreparedRequest,
-        request: Request<'_>,
+        script: ScriptRequest<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        let ScriptRequest { prepared, request } = script;
         if session.debug.is_some() && !command.flags.has(Flag::CallsFunction) {
             return self.leave_with_script(session, command, request, out);
         }
