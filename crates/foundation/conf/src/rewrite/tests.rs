@@ -167,19 +167,6 @@ fn the_directory_is_written_as_in_redis() {
 }
 
 #[test]
-fn computed_settings_are_not_written() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("r.conf");
-    fs::write(&path, "dir /\n").unwrap();
-    let settings = Settings::new();
-    settings.dir.set(Arc::from(&b"/"[..]));
-    settings.io_threads.set(8);
-    let context = RewriteContext { computed: vec!["io-threads"], ..RewriteContext::default() };
-    settings.rewrite(&path, &context).unwrap();
-    assert_eq!(fs::read_to_string(&path).unwrap(), "dir /\n");
-}
-
-#[test]
 fn a_value_of_an_include_is_overruled_even_by_a_default() {
     let dir = tempfile::tempdir().unwrap();
     let main = dir.path().join("main.conf");

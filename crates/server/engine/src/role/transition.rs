@@ -142,9 +142,6 @@ impl Node {
             tracing::error!("{error}. Promoting this node anyway");
         }
         self.role().start_epoch();
-        // The first write of the new history needs a SELECT. This call is redundant, because `leave_duty` calls
-        // `set_mode` next, which has the same effect.
-        self.role().log.force_select();
         if !self.data().slots().is_on() {
             self.advance_users(Stage::Ready);
         }
