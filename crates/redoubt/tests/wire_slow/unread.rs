@@ -57,7 +57,9 @@ fn near_the_process_limit_a_client_waits_until_it_reads() {
     let (server, mut client) = cache("96mb");
     let mut job = server.connect();
     job.send(&reads());
-    server.wait_for_info_that("used_memory", |bytes| bytes > 82 * MEGABYTE);
+    // The larger of the two counts. Huge pages raise the resident memory above the allocated memory.
+    let usage = || server.infos(["used_memory", "used_memory_process"]);
+    base::poll::until(|| usage().iter().any(|&bytes| bytes > 82 * MEGABYTE));
     assert_eq!(client.call(&["exists", "done"]).as_integer(), Some(0));
     expect_values(&mut job);
     assert_eq!(server.infos(["evicted_keys", "evicted_clients"]), [0, 0]);
