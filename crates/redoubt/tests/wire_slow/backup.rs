@@ -231,7 +231,7 @@ fn one_backup_covers_a_cluster_and_tracks_slot_migrations() {
     let store = tempfile::tempdir().unwrap();
     let port = ports::free(1).unwrap();
     let replica = format!("127.0.0.1:{}", nodes[3].server.port);
-    let args = ["run", &replica, "--listen", &port.to_string()];
+    let args = ["run", &replica, "--listen", &format!("127.0.0.1:{port}")];
     let run = || Process(command(&args, store.path()).stdout(Stdio::null()).spawn().unwrap());
     let wait_for_all = || {
         let now_s = base::clock::unix().0 / 1000;

@@ -8,6 +8,7 @@ use crate::key_filter::KeyFilter;
 use crate::renames::Renames;
 use crate::schedule::Schedule;
 use crate::search::{Filter, Pattern};
+use crate::status::Listen;
 use crate::store;
 use crate::time::{self, DAY, Moment};
 use arguments::{LoginArgs, invalid};
@@ -86,8 +87,8 @@ struct CommandLine {
     /// never removed [default: 30d]
     #[arg(long, value_name = "TIME", help_heading = RUN, verbatim_doc_comment)]
     keep: Option<String>,
-    /// Serve /status, /ready, /live and /metrics over HTTP
-    #[arg(long, value_name = "PORT", help_heading = RUN)]
+    /// Serve /status, /ready, /live and /metrics over HTTP; by default on all addresses
+    #[arg(long, value_name = "[IP:]PORT", help_heading = RUN)]
     listen: Option<String>,
     /// Restore the state at this time: 2026-12-24T02:03:04.567Z, or Unix seconds or
     /// milliseconds; a time without a fraction includes its entire second
@@ -186,7 +187,7 @@ pub(crate) struct Run {
     pub(crate) once: Option<Millis>,
     pub(crate) schedule: Schedule,
     pub(crate) keep: Millis,
-    pub(crate) listen: Option<u16>,
+    pub(crate) listen: Option<Listen>,
 }
 
 /// Returns the definition of the command line.
@@ -317,7 +318,12 @@ impl CommandLine {
             once: self.once.then(|| wait.unwrap_or(WAIT)),
             schedule,
             keep: duration("--keep", self.keep.as_deref())?.unwrap_or(KEEP),
-            listen: value("--listen", self.listen.as_deref(), "a port", |port| port.parse().ok())?,
+            listen: value(
+                "--listen",
+                self.listen.as_deref(),
+                "a port, or an IP address and a port",
+                Listen::parse,
+            )?,
         })
     }
 

@@ -106,7 +106,7 @@ pub(crate) fn run(location: Location<'_>, renames: &Renames, options: &Run) -> R
     let copies = load_copies(&store, owner.is_some()).map_err(|error| error.to_string())?;
     let stops = stop_flag()?;
     let status = Arc::new(BackupStatus::default());
-    options.listen.iter().try_for_each(|port| status.serve(*port))?;
+    options.listen.iter().try_for_each(|listen| status.serve(*listen))?;
     let job = Job { connector: &connector, options, status: &status };
     let result = thread::scope(|scope| {
         require(spawn_scoped(scope, "lease-monitor", OnPanic::ExitProcess, || {
@@ -170,10 +170,10 @@ fn stop_flag() -> Result<Arc<AtomicBool>, String> {
 /// Fails because the store belongs to `other`. With `--listen`, it first reports that over HTTP until a signal arrives.
 fn refuse(other: String, options: &Run) -> Result<(), String> {
     let message = owner::refusal(&other);
-    if let Some(port) = options.listen.filter(|_| options.once.is_none()) {
+    if let Some(listen) = options.listen.filter(|_| options.once.is_none()) {
         let stops = stop_flag()?;
         warn(&message);
-        status::serve_conflict(port, other)?;
+        status::serve_conflict(listen, other)?;
         while !stops.load(Ordering::Acquire) {
             thread::sleep(POLL_PERIOD);
         }

@@ -142,12 +142,12 @@ impl BackupStatus {
         worst.unwrap_or(ShardStatus { last_contact: self.started, ..ShardStatus::default() })
     }
 
-    /// Serves the status over HTTP on `port` until the process exits.
+    /// Serves the status over HTTP until the process exits.
     ///
     /// # Errors
     /// Returns an error if the port cannot be bound or the server cannot start.
-    pub(crate) fn serve(self: &Arc<BackupStatus>, port: u16) -> Result<(), String> {
-        let listener = listen(port)?;
+    pub(crate) fn serve(self: &Arc<BackupStatus>, listen: Listen) -> Result<(), String> {
+        let listener = listen.bind()?;
         let state = Arc::clone(self);
         web::serve(listener, None, move |request| {
             respond(&request.path, &state.worst(), clock::monotonic())
@@ -157,8 +157,8 @@ impl BackupStatus {
 }
 
 /// Serves the status of a process that makes no backups, because the store belongs to `owner`.
-pub(crate) fn serve_conflict(port: u16, owner: String) -> Result<(), String> {
-    web::serve(listen(port)?, None, move |request| {
+pub(crate) fn serve_conflict(listen: Listen, owner: String) -> Result<(), String> {
+    web::serve(listen.bind()?, None, move |request| {
         if request.path == "/status" {
             let body =
                 format!("{{\"backup\":\"\",\"kept_until\":0,\"other_owner\":\"{owner}\"}}\n");
@@ -170,11 +170,30 @@ pub(crate) fn serve_conflict(port: u16, owner: String) -> Result<(), String> {
     .map_err(|error| error.to_string())
 }
 
-fn listen(port: u16) -> Result<TcpListener, String> {
-    let both =
-        [SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), (Ipv4Addr::UNSPECIFIED, port).into()];
-    TcpListener::bind(&both[..])
-        .map_err(|error| format!("cannot listen on port {port}: {}", base::reason(&error)))
+/// The value of `--listen`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Listen {
+    AllAddresses { port: u16 },
+    Address(SocketAddr),
+}
+
+impl Listen {
+    pub(crate) fn parse(text: &str) -> Option<Listen> {
+        let port = text.parse().map(|port| Listen::AllAddresses { port });
+        port.ok().or_else(|| text.parse().map(Listen::Address).ok())
+    }
+
+    fn bind(self) -> Result<TcpListener, String> {
+        let (bound, place) = match self {
+            Listen::AllAddresses { port } => {
+                let both: [SocketAddr; 2] =
+                    [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
+                (TcpListener::bind(&both[..]), format!("port {port}"))
+            }
+            Listen::Address(address) => (TcpListener::bind(address), address.to_string()),
+        };
+        bound.map_err(|error| format!("cannot listen on {place}: {}", base::reason(&error)))
+    }
 }
 
 fn respond(path: &str, all: &ShardStatus, now: Millis) -> Response {
