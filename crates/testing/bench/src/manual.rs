@@ -15,18 +15,20 @@ mod table;
 
 use self::environment::Environment;
 use self::pages::{CHART, MAIN_PAGE, PAGES, README};
-use crate::{BENCHMARKS, Benchmark, REDIS_AND_VALKEY, Size, server};
+use crate::{BASELINE_LABEL, BENCHMARKS, Benchmark, REDIS_AND_VALKEY, Size, server};
 use harness::failure::{During, Failure, Outcome, ensure};
-use harness::program::Program;
+use harness::program::{Kind, Program};
 use harness::setup::peers::Peer;
 use harness::verdicts::Verdicts;
-use harness::{run, wait, workspace};
+use harness::{build, run, wait, workspace};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
 /// The benchmark that only checks targets, and has no block.
 const CHECK: &str = "growth";
+/// The binary of `cargo build --release`, as the manual names it.
+const RELEASE_BUILD: &str = "target/release/redoubt";
 /// The share of the CPU time that must be idle before a benchmark starts, in percent.
 const IDLE_PERCENT_MIN: u64 = 85;
 /// The time over which that share is measured.
@@ -64,7 +66,12 @@ impl Source {
 
     /// Measures `subject`, and stores the results in the pages under `root`.
     fn update(self, root: &Path, subject: &Program, size: &Size) -> Outcome {
+        // The README shows the result of its own build next to that of the packaged binary.
+        let has_baseline = self.name() == "production" && *size == Size::default();
         let (arguments, peers) = match self {
+            Source::Benchmark(benchmark) if has_baseline => {
+                (format!("bench --{} --baseline {RELEASE_BUILD}", benchmark.name), benchmark.peers)
+            }
             Source::Benchmark(benchmark) => {
                 (format!("bench --{}", benchmark.name), benchmark.peers)
             }
@@ -73,7 +80,11 @@ impl Source {
         let environment = Environment::detect(subject, peers)?;
         let (text, outcome) = match self {
             Source::Benchmark(benchmark) => {
-                let programs = benchmark.programs(subject)?;
+                let mut programs = benchmark.programs(subject)?;
+                if has_baseline {
+                    let path = workspace::target().join("release/redoubt");
+                    programs.push((BASELINE_LABEL.to_owned(), Program::at(Kind::Redoubt, &path)?));
+                }
                 (benchmark.execute(&programs, size, "", &mut Verdicts::default())?, Ok(()))
             }
             Source::Task { .. } => capture_table(&arguments, subject)?,
@@ -113,6 +124,9 @@ pub(crate) fn select(only: &str) -> Outcome<Vec<Source>> {
 pub(crate) fn task(subject: &Program, size: &Size, only: &str) -> Outcome {
     let sources = select(only)?;
     let is_published = *size == Size::default();
+    if is_published {
+        run::loudly("cargo", &build::RELEASE)?;
+    }
     let root = if is_published { workspace::root() } else { copy_pages()? };
     let mut verdicts = Verdicts::default();
     let mut failed = Vec::new();

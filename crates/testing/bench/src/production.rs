@@ -10,7 +10,7 @@ mod group;
 pub(crate) mod pauses;
 mod results;
 
-pub(crate) use self::results::{MEAN, RATIOS};
+pub(crate) use self::results::{BASELINE_MEAN, MEAN, RATIOS};
 
 use self::cases::{CASES, Case, Setup, Traffic};
 use self::group::Group;

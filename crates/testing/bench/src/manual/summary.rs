@@ -2,7 +2,7 @@
 
 use super::pages::Block;
 use crate::memory;
-use crate::production::{MEAN, RATIOS, is_replicated};
+use crate::production::{BASELINE_MEAN, MEAN, RATIOS, is_replicated};
 use crate::report::{table_header, table_row};
 use harness::failure::{Failure, Outcome};
 
@@ -13,6 +13,9 @@ pub const METRICS: [(&str, bool); 3] =
 const THROUGHPUT: &str = "Throughput, operations per second";
 /// The workloads that the README shows between the best and the worst.
 const TYPICAL: [&str; 3] = ["SET EX, 50 clients", "BullMQ, processing jobs", "GET, 50 clients"];
+
+/// The name of the mean of the baseline, which in the manual is the README's build.
+const RELEASE_MEAN: &str = "The same with `cargo build --release`";
 
 /// The results of a workload, or their mean.
 pub struct Row<'a> {
@@ -76,7 +79,7 @@ impl<'a> Summary<'a> {
         let ratios = table(RATIOS)?;
         let rates = table(THROUGHPUT)?;
         let rows = ratios.rows.iter().map(|row| Row {
-            name: &row[0],
+            name: if row[0] == BASELINE_MEAN { RELEASE_MEAN } else { &row[0] },
             rate: rates.value(&row[0], "Redoubt"),
             ratios: METRICS.map(|(label, _)| ratios.value(&row[0], label)),
         });
@@ -110,6 +113,9 @@ impl<'a> Summary<'a> {
             text +=
                 &table_row(&format!("Geometric mean of {} workloads", rows.len()), mean.cells());
         }
+        if let Some(mean) = self.rows.iter().find(|row| row.name == RELEASE_MEAN) {
+            text += &table_row(mean.name, mean.cells());
+        }
         for (index, row) in rows.iter().enumerate() {
             let prefix = match index {
                 0 => "Best: ",
@@ -133,6 +139,7 @@ mod tests {
 | Ratio to the better peer | Primary's CPU time | Throughput | p99 latency |
 |-|
 | **Geometric mean** | 0.90 | 1.10 | 1.00 |
+| Geometric mean of the baseline | 0.95 | 1.02 | 1.01 |
 | SET of 10 KB | 1.25 | 0.80 | 0.70 |
 | Queue script | 0.95 | 1.05 | 0.90 |
 | GET, 50 clients | 0.85 | 1.20 | 1.50 |
@@ -158,6 +165,7 @@ mod tests {
         assert!(manual.contains("| Saturated server, LPOS |  | 9.00 | 0.10 |  |\n"), "{manual}");
         let expected = "\
 | Geometric mean of 4 workloads | 1.10 | 0.90 | 1.00 |
+| The same with `cargo build --release` | 1.02 | 0.95 | **1.01** |
 | Best: Cluster node | 2.00 | 0.50 | 0.60 |
 | GET, 50 clients | 1.20 | 0.85 | **1.50** |
 | Worst: SET of 10 KB | **0.80** | **1.25** | 0.70 |

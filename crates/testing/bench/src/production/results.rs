@@ -12,6 +12,8 @@ use std::fmt::Write;
 pub(crate) const RATIOS: &str = "Ratio to the better peer";
 /// The name of the first row of that table.
 pub(crate) const MEAN: &str = "**Geometric mean**";
+/// The name of its second row, if a baseline was measured.
+pub(crate) const BASELINE_MEAN: &str = "Geometric mean of the baseline";
 /// The targets for the primary's CPU time, relative to the best peer.
 const MEAN_RATIO_MAX: f64 = 0.7;
 const WORST_RATIO_MAX: f64 = 0.95;
@@ -128,7 +130,7 @@ impl Results<'_> {
         let means = |program| METRICS.map(|metric| self.mean(program, &metric));
         line(&mut text, MEAN, &means(REDOUBT), 2);
         if let Some(baseline) = self.baseline() {
-            line(&mut text, "Geometric mean of the baseline", &means(baseline), 2);
+            line(&mut text, BASELINE_MEAN, &means(baseline), 2);
         }
         for row in &self.rows {
             let ratios = METRICS.map(|metric| self.ratio(row, REDOUBT, &metric));
