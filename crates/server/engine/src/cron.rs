@@ -20,7 +20,7 @@ pub fn tick(node: &Arc<Node>) {
     node.connections().clients().totals().tick(now);
     node.renew_turns(now);
     // The counts of a locked shard may be outdated, because this must not wait.
-    let keys = node.data().keyspace().census_unless(|| true).dbs().map(|(_, one)| one.keys).sum();
+    let keys = node.data().keyspace().census_of_free_shards().dbs().map(|(_, one)| one.keys).sum();
     node.data().continue_survey(keys);
     if is_idle(node) && node.memory().usage().age_us() < IDLE_MEMORY_AGE_US {
         return defrag::pass::tick(node);

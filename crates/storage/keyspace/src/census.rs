@@ -22,9 +22,30 @@ pub struct KeyCounts {
     pub volatile: usize,
 }
 
-/// One bit for each shard that may have changed since it was counted.
+/// The shards that may have changed since they were counted.
 #[derive(Debug)]
-struct StaleShards([AtomicU64; (SHARD_COUNT / WORD_BITS) as usize]);
+struct StaleShards {
+    /// One bit for each shard.
+    words: [AtomicU64; (SHARD_COUNT / WORD_BITS) as usize],
+    /// Incremented before any bit is cleared.
+    recounts: AtomicU64,
+}
+
+/// Identifies the counts of one moment, so that a thread can wait for shards without keeping the census locked.
+#[derive(Debug)]
+pub struct CensusVersion {
+    stale: Arc<StaleShards>,
+    recounts: u64,
+}
+
+impl CensusVersion {
+    /// Returns whether no shard has changed since those counts.
+    pub fn is_current(&self) -> bool {
+        // The bits are read first. If another reader has cleared one by then, its recount is visible.
+        self.stale.words.iter().all(|word| word.load(Ordering::SeqCst) == 0)
+            && self.stale.recounts.load(Ordering::SeqCst) == self.recounts
+    }
+}
 
 /// The marker of a shard whose cached counts are current.
 #[derive(Debug)]
@@ -36,7 +57,7 @@ pub(crate) struct Counted {
 impl Drop for Counted {
     #[cold]
     fn drop(&mut self) {
-        let word = &self.stale.0[usize::from(self.shard / WORD_BITS)];
+        let word = &self.stale.words[usize::from(self.shard / WORD_BITS)];
         word.fetch_or(1 << (self.shard % WORD_BITS), Ordering::SeqCst);
     }
 }
@@ -63,7 +84,10 @@ pub struct Census {
 impl Census {
     pub(crate) fn new() -> Census {
         Census {
-            stale: Arc::new(StaleShards([const { AtomicU64::new(u64::MAX) }; _])),
+            stale: Arc::new(StaleShards {
+                words: [const { AtomicU64::new(u64::MAX) }; _],
+                recounts: AtomicU64::new(0),
+            }),
             shards: vec![ShardCounts::default(); usize::from(SHARD_COUNT)].into(),
             totals: BTreeMap::new(),
             opaque_shards: 0,
@@ -75,10 +99,11 @@ impl Census {
     /// drops the marker instead, the shard remains stale.
     pub(crate) fn update(&mut self, mut count: impl FnMut(u16, Counted) -> Option<ShardCounts>) {
         for (at, first) in (0..SHARD_COUNT).step_by(usize::from(WORD_BITS)).enumerate() {
-            if self.stale.0[at].load(Ordering::SeqCst) == 0 {
+            if self.stale.words[at].load(Ordering::SeqCst) == 0 {
                 continue;
             }
-            let word = self.stale.0[at].swap(0, Ordering::SeqCst);
+            self.stale.recounts.fetch_add(1, Ordering::SeqCst);
+            let word = self.stale.words[at].swap(0, Ordering::SeqCst);
             for shard in (0..WORD_BITS).filter(|bit| word >> bit & 1 == 1).map(|bit| first + bit) {
                 let counts = count(shard, Counted { stale: Arc::clone(&self.stale), shard });
                 if let Some(counts) = counts {
@@ -142,9 +167,10 @@ impl Census {
         all.filter_map(|(index, shard)| holds(shard).then_some(index)).collect()
     }
 
-    /// Returns whether no shard has changed since the counts were updated.
-    pub fn is_current(&self) -> bool {
-        self.stale.0.iter().all(|word| word.load(Ordering::SeqCst) == 0)
+    /// Returns the version of these counts.
+    pub fn version(&self) -> CensusVersion {
+        let recounts = self.stale.recounts.load(Ordering::SeqCst);
+        CensusVersion { stale: Arc::clone(&self.stale), recounts }
     }
 
     /// Returns the shard of key number `rank` of `db`, if the keys are numbered in the order of their shards.
@@ -191,6 +217,19 @@ mod tests {
     }
 
     #[test]
+    fn a_version_stays_outdated_after_a_recount() {
+        let keyspace = Keyspace::new(1);
+        let version = keyspace.census().version();
+        drop(keyspace.census());
+        assert!(version.is_current());
+        let entry = Entry::new(b"k", NewValue::Int(1), None);
+        keyspace.lock(Keyspace::shard_of(b"k")).insert(DbId::ZERO, Keyspace::hash(b"k"), entry);
+        assert!(!version.is_current());
+        drop(keyspace.census());
+        assert!(!version.is_current());
+    }
+
+    #[test]
     fn the_census_equals_a_count_of_all_entries() {
         let keyspace = Keyspace::new(1);
         let mut random = Random::from_seed(42);
@@ -207,7 +246,7 @@ mod tests {
                 }
             });
             let mut census = keyspace.census();
-            assert!(census.is_current());
+            assert!(census.version().is_current());
             assert_eq!(census.dbs().collect::<BTreeMap<_, _>>(), totals);
             let ranked: Vec<_> =
                 (0..).map_while(|rank| census.shard_of_rank(DbId::ZERO, rank)).collect();

@@ -128,7 +128,7 @@ impl Keyspace {
     }
 
     /// Returns the current key counts. Locks the shards that have changed since the last call, one at a time, so the
-    /// caller must not hold a shard lock.
+    /// caller must not hold a shard lock. Event loops need the guard, so do not wait for anything while holding it.
     pub fn census(&self) -> MutexGuard<'_, Census> {
         self.census_unless(|| false)
     }
@@ -150,6 +150,13 @@ impl Keyspace {
             drop(census);
             thread::sleep(Duration::from_millis(1));
         }
+    }
+
+    /// Like [`Keyspace::census`], but never waits for a shard, and uses its previous counts instead.
+    pub fn census_of_free_shards(&self) -> MutexGuard<'_, Census> {
+        let mut census = self.census.lock();
+        census.update(|index, marker| Some(self.try_lock(index)?.dbs.count(marker)));
+        census
     }
 
     fn lock_soon(&self, index: u16) -> Option<MutexGuard<'_, Shard>> {

@@ -32,7 +32,7 @@ mod sync;
 mod undo_log;
 mod watch;
 
-pub use census::{Census, KeyCounts};
+pub use census::{Census, CensusVersion, KeyCounts};
 pub use cold::{ColdValue, ValueDecoder};
 pub use db::Db;
 pub use db_id::{DbId, DbKind, DbLayout, DbOwner, first_stage};

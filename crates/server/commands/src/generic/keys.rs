@@ -141,19 +141,20 @@ fn keys(cx: &mut Context<'_>, args: &mut Args<'_>, coverage: &Coverage) -> Comma
     let census = data.keyspace().census();
     let is_slow =
         census.of(db).keys > LOCKED_KEYS_MAX || filter.pattern.len() > LOCKED_PATTERN_BYTES_MAX;
+    let mut shards = census.shards_of(db);
+    let version = census.version();
+    // A slow command may hold one of the shards.
+    drop(census);
     // No other client can write during a transaction or a script.
     if cx.may_block() && is_slow {
-        drop(census);
         return reply_observing(cx, filter);
     }
-    let mut shards = census.shards_of(db);
     let mut is_locked = cx.lock_shards(&shards)?;
     // The other shards may have received keys since, or be empty only in the middle of a script.
-    if is_locked && (!census.is_current() || data.reservations().any()) {
+    if is_locked && (!version.is_current() || data.reservations().any()) {
         shards = (0..SHARD_COUNT).collect();
         is_locked = cx.lock_shards(&shards)?;
     }
-    drop(census);
     if !is_locked {
         return Ok(());
     }
