@@ -231,6 +231,22 @@ impl KeySpec {
         (2..words).any(is_token)
     }
 
+    /// Like [`KeySpec::may_reach`], but returns false if the arguments show that [`KeySpec::positions`] finds all such keys.
+    pub fn may_miss_keys<'a>(&self, words: usize, word: impl Fn(usize) -> &'a [u8]) -> bool {
+        let BeginSearch::Unknown { words: tokens, named } = self.begin else { return false };
+        let is_token = |at: &usize| {
+            tokens.iter().any(|token| word(*at).eq_ignore_ascii_case(token.as_bytes()))
+        };
+        let mut keywords = (2..words.saturating_sub(1)).filter(is_token);
+        if named {
+            // Of several occurrences, any can be the value of another option.
+            keywords.count() > 1
+        } else {
+            // A pattern without a wildcard names no key.
+            keywords.any(|at| word(at + 1).contains(&b'*'))
+        }
+    }
+
     /// Specifies keys that follow their count, which is at `index`.
     pub const fn counted(index: usize, flags: &'static [KeyFlag]) -> KeySpec {
         KeySpec::new(

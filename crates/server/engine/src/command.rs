@@ -102,7 +102,7 @@ impl CommandEntry {
     pub fn scope_of(&self, request: Request<'_>) -> Scope {
         let spec = &self.command.spec;
         let keys = || spec.keys.iter().filter(|keys| keys.is_unknown());
-        let reaches = |keys: &KeySpec| keys.may_reach(request.len(), |at| request.argument(at));
+        let reaches = |keys: &KeySpec| keys.may_miss_keys(request.len(), |at| request.argument(at));
         if self.scope == Scope::All && keys().next().is_some() && !keys().any(reaches) {
             return Scope::Keys;
         }

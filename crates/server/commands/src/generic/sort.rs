@@ -1,8 +1,8 @@
 //! SORT and `SORT_RO`: sort the elements of a list, set or sorted set, or return values from keys whose names are
 //! derived from the elements.
 //!
-//! The keys that BY and GET access depend on the elements, so with these options (and STORE) the command has exclusive
-//! access to the keyspace. Otherwise it locks only its own key, like any other command (`KeySpec::unknown`).
+//! The keys that a pattern with `*` accesses depend on the elements, so with one the command has exclusive access to the
+//! keyspace. Otherwise it locks only the keys that it names, like any other command (`KeySpec::may_miss_keys`).
 //!
 //! Ties are broken by comparing the elements bytewise, so that replicas store the same list.
 
@@ -175,7 +175,10 @@ fn elements(
     let mut found = Elements::default();
     let Some(entry) = cx.keys.find(key) else { return Ok(found) };
     let kind = kind_of(entry);
-    if kind != Kind::String && is_long_read(image::length(entry).unwrap_or(0)) {
+    if options.store.is_none()
+        && kind != Kind::String
+        && is_long_read(image::length(entry).unwrap_or(0))
+    {
         cx.unlock_for_long_read(&[key]);
     }
     let is_text = options.alpha || options.by.is_some();

@@ -22,7 +22,7 @@ impl Context<'_> {
     #[cold]
     pub fn unlock_for_long_read(&mut self, keys: &[&[u8]]) {
         let mut specs = self.command.command.spec.keys.iter();
-        // The keys that only the handler can find, such as those of SORT with BY or STORE, require exclusive access.
+        // The keys that only the handler can find, such as those of SORT with BY, require exclusive access.
         let only_reads = self.exclusive.is_none()
             && specs.all(|spec| spec.is_unknown() || spec.flags.contains(&KeyFlag::ReadOnly));
         // Snapshots and tiered storage modify values in order to save them. No snapshot starts during a command.

@@ -181,3 +181,19 @@ fn sort_reads_other_keys_of_its_slot() {
         server.check(&format!("sort {{here}}1 {options}"), &expected);
     }
 }
+
+#[test]
+fn the_destination_is_locked_even_if_it_is_named_like_an_option() {
+    let mut server = Server::new();
+    server.line("rpush list 2 1");
+    for (options, to) in [
+        ("store to", "to"),
+        ("store store alpha", "store"),
+        ("store first store last", "last"),
+        ("store before by store", "before"),
+        ("get # store get", "get"),
+    ] {
+        server.check(&format!("sort list {options}"), ":2\r\n");
+        server.check(&format!("llen {to}"), ":2\r\n");
+    }
+}
