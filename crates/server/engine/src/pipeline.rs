@@ -23,6 +23,7 @@ mod listener_keys;
 mod migrate;
 mod open_slots;
 mod refusal;
+mod role_change;
 mod run;
 mod script;
 mod script_thread;

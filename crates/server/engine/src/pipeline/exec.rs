@@ -67,7 +67,7 @@ impl Worker<'_> {
         let path = ExecutionPath::Transaction { follows_links };
         if all {
             let ran = self.try_with_exclusive(
-                self.changes_role(session, command),
+                self.changes_role(session, command, request),
                 |worker, exclusive| {
                     // The node's state may have changed during the wait for the lock.
                     let refusal = match worker.check_admission(session, command, request) {

@@ -241,8 +241,9 @@ impl Worker<'_> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let ran =
-            self.try_with_exclusive(self.changes_role(session, command), |worker, exclusive| {
+        let ran = self.try_with_exclusive(
+            self.changes_role(session, command, request),
+            |worker, exclusive| {
                 // The node's state may have changed during the wait for the lock.
                 match worker.check_admission(session, command, request) {
                     Verdict::Pass => {}
@@ -257,7 +258,8 @@ impl Worker<'_> {
                     return call.handle_obstacle(obstacle, command, request);
                 }
                 call.run_and_finish(command, request, None)
-            });
+            },
+        );
         ran.unwrap_or_else(|| self.await_exclusive(session, command, request, out))
     }
 

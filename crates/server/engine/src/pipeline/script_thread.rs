@@ -87,7 +87,7 @@ impl<'n> Worker<'n> {
     ) -> Outcome {
         // A role change that stops the script waits for its end instead of failing with `BUSY`.
         let is_killed = reserved_by == ReservedBy::Script
-            && self.changes_role(session, command)
+            && self.changes_role(session, command, request)
             && self.make_way(session, command, request);
         if reserved_by == ReservedBy::Script
             && !is_killed
@@ -127,14 +127,6 @@ impl<'n> Worker<'n> {
         };
         let scripts = self.node.scripts().long_scripts();
         if is_failover && !role.is_replica() { scripts.abandon() } else { scripts.make_way() }
-    }
-
-    /// Returns whether `command`, or a queued command that it runs, changes the node's role.
-    pub(super) fn changes_role(&self, session: &Session, command: &CommandEntry) -> bool {
-        let does = |command: &CommandEntry| command.flags.has(Flag::ChangesRole);
-        let queued = session.queue.iter().flat_map(|queue| &queue.requests);
-        let mut queued = queued.filter_map(|owned| self.node.table().resolve(owned.request()));
-        does(command) || command.flags.has(Flag::RunsQueued) && queued.any(does)
     }
 
     /// Prepares the keys of a request, and passes it to the script thread.
