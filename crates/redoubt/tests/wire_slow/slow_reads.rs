@@ -6,6 +6,7 @@ use crate::support::{cluster, lossless};
 use base::clock;
 use resp::value::Value;
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 /// The sizes at which an unoptimized server takes about 0.3 s for each read.
@@ -121,4 +122,87 @@ fn in_a_lossless_group() {
     check(&servers.iter().collect::<Vec<_>>(), || {
         servers[0].connect().set("lossless-election-timeout", "1500");
     });
+}
+
+/// Starts a server on which `lcs text text` is slow.
+fn with_text() -> (Server, Client<TcpStream>) {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.call(&["set", "text", &"ab".repeat(TEXT_BYTES / 2)]);
+    (server, client)
+}
+
+/// Sends `slow`, and then `waiting` on another connection. Returns whether a third client never waited for half of the duration.
+fn serves_others_despite(server: &Server, slow: &[&[&str]], waiting: &[&str]) -> bool {
+    let mut other = server.connect();
+    let mut waiter = server.connect();
+    let mut client = server.connect();
+    let began = clock::monotonic();
+    client.send(&slow.iter().flat_map(|words| request(words)).collect::<Vec<_>>());
+    thread::scope(|scope| {
+        let reader = scope.spawn(move || {
+            slow.iter().for_each(|_| assert_eq!(client.reply().as_error(), None));
+            clock::monotonic().since(began)
+        });
+        let mut longest = base::Millis(0);
+        while !reader.is_finished() {
+            waiter.send(&request(waiting));
+            let sent = clock::monotonic();
+            assert_eq!(other.call(&["get", "other"]).as_error(), None);
+            longest = longest.max(clock::monotonic().since(sent));
+            base::poll::pause();
+        }
+        longest.0 < reader.join().unwrap().0 / 2
+    })
+}
+
+#[test]
+fn a_command_that_waits_for_a_slow_one_delays_nobody() {
+    let (server, _) = with_text();
+    let lcs: &[&str] = &["lcs", "text", "text", "len"];
+    // A transaction retains the lock of its shard.
+    let slow = [&["multi"], lcs, lcs, lcs, &["exec"]];
+    for line in ["keys none*", "replicaof no one", "replicaof no on", "failover abort"] {
+        let waiting: Vec<_> = line.split(' ').collect();
+        assert!((0..ATTEMPTS).any(|_| serves_others_despite(&server, &slow, &waiting)), "{line}");
+    }
+}
+
+#[test]
+fn a_sort_without_a_wildcard_delays_nobody() {
+    let server = Server::start(&[]);
+    add(&mut server.connect(), &["sadd", "set"], MEMBERS, |at| vec![at.to_string()]);
+    for line in ["sort set alpha store sorted", "sort set alpha limit 0 200000 get # store sorted"]
+    {
+        let slow: Vec<_> = line.split(' ').collect();
+        assert!(
+            (0..ATTEMPTS).any(|_| serves_others_despite(&server, &[&slow], &["ping"])),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn repeated_slow_commands_do_not_starve_an_administrator() {
+    const CLIENTS: usize = 5;
+    let (server, mut administrator) = with_text();
+    let finished = AtomicUsize::new(0);
+    let is_done = AtomicBool::new(false);
+    let overtaking = thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            scope.spawn(|| {
+                let mut client = server.connect();
+                for _ in (0..10).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                    assert_eq!(client.call(&["lcs", "text", "text", "len"]).as_error(), None);
+                    finished.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        base::poll::until(|| finished.load(Ordering::Relaxed) >= CLIENTS);
+        let before = finished.load(Ordering::Relaxed);
+        administrator.set("slowlog-max-len", "100");
+        is_done.store(true, Ordering::Relaxed);
+        finished.load(Ordering::Relaxed) - before
+    });
+    assert!(overtaking <= 4 * CLIENTS, "{overtaking} commands have run first");
 }

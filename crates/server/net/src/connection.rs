@@ -10,6 +10,7 @@ use engine::budget::Uncounted;
 use engine::connections::client::line::REPLY_BUFFER_BYTES;
 use engine::connections::client::registry::Clients;
 use engine::connections::session::Queue;
+use engine::connections::slow_commands::SlowRun;
 use engine::large_values::{SHARED_BYTES_MIN, SharedBytes};
 use engine::memory::buffers::{SMALL_BUFFER_BYTES, UNCHECKED_INPUT_BYTES};
 use engine::memory::demand::Demand;
@@ -119,6 +120,8 @@ pub(crate) struct Connection {
     /// Exempts the unread replies from `maxmemory`.
     pub(crate) uncounted: Option<Uncounted>,
     pub(crate) hold: Suspension,
+    /// The last command that could have been slow, if it was.
+    pub(crate) slow_run: Option<Box<SlowRun>>,
     /// Whether parsing is suspended until the parsed requests have executed (AUTH, HELLO, RESET).
     pub(crate) parse_held: bool,
     /// Whether the connection exceeds `maxclients`, and may send only the handshake of a voter.
@@ -190,6 +193,7 @@ impl Connection {
             is_in_flight_shared: false,
             uncounted: None,
             hold: Suspension::None,
+            slow_run: None,
             parse_held: false,
             is_on_probation: false,
             closing: false,

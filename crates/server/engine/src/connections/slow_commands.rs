@@ -7,6 +7,18 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 /// The duration from which a script or a part of the replication stream is slow.
 const SLOW: Millis = Millis(300);
 
+/// While other work waits for exclusive access, a client pauses for this many times the duration of its last slow command.
+const PAUSE_PER_SLOW_COMMAND: u64 = 3;
+
+/// A slow command that has finished.
+#[derive(Clone, Copy, Debug)]
+pub struct SlowRun {
+    /// The monotonic time of its end.
+    pub ended: Millis,
+    /// Its duration.
+    pub duration: Millis,
+}
+
 /// The work of one thread that runs commands outside the event loops.
 #[derive(Debug, Default)]
 pub struct Activity {
@@ -56,6 +68,15 @@ impl SlowCommands {
     /// Returns whether such a command is running.
     pub fn any_detached(&self) -> bool {
         self.detached.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns whether the client of `last` should postpone its next command that may be slow.
+    ///
+    /// Exclusive access needs a moment without slow commands, which clients that repeat them would never leave. The pause
+    /// lets similar commands of other clients end. It is limited, because the wait may be for a much slower one.
+    pub fn delays_client(&self, last: SlowRun, now: Millis) -> bool {
+        let pause = Millis(PAUSE_PER_SLOW_COMMAND * last.duration.0);
+        self.exclusive_wait.since(now).is_some_and(|since| now < since.max(last.ended) + pause)
     }
 
     pub(crate) fn any(&self) -> bool {

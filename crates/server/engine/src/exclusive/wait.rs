@@ -46,6 +46,12 @@ impl ExclusiveWait {
         Some(now + duration)
     }
 
+    /// Returns the time at which the current wait began, unless there is none or it has been abandoned.
+    pub(crate) fn since(&self, now: Millis) -> Option<Millis> {
+        let wait = self.0.lock().filter(|wait| now.since(wait.retried_at) <= RETRY_INTERVAL_MAX)?;
+        Some(wait.since)
+    }
+
     pub(super) fn end(&self) {
         *self.0.lock() = None;
     }

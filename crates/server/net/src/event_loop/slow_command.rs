@@ -10,6 +10,7 @@ use super::batches::{execute, is_runnable};
 use super::spare::{Operation, Unmonitored};
 use crate::connection::{Connection, Suspension};
 use engine::connections::mailbox::{Message, Push};
+use engine::connections::slow_commands::SlowRun;
 use engine::connections::tracking::flag;
 use engine::context::Outcome;
 use engine::pipeline::{PendingRequest, RequestBatch};
@@ -64,13 +65,17 @@ impl LoopState<'_> {
     /// Executes requests from `at` on. Returns `None` if they wait for a spare thread, or this thread was replaced.
     pub(super) fn execute_monitored(&mut self, batch: &RequestBatch, at: usize) -> Option<Run> {
         let slot = batch.pending[at].slot;
-        // A connection must be in its slot when the rest of its stalled send returns.
-        let Some(mut connection) = self.slots[slot].take_if(|one| one.stalled_send.is_none())
-        else {
+        let began = self.now;
+        let slow_commands = self.node.connections().loops().slow_commands();
+        let may_run = |connection: &mut Box<Connection>| {
+            connection.slow_run.take_if(|last| !slow_commands.delays_client(**last, began));
+            // A connection must be in its slot when the rest of its stalled send returns.
+            connection.slow_run.is_none() && connection.stalled_send.is_none()
+        };
+        let Some(mut connection) = self.slots[slot].take_if(may_run) else {
             self.hold(slot, Suspension::Parked);
             return None;
         };
-        let began = self.now;
         let ticket =
             self.begin_operation(Operation::Command { slot, client: connection.session.info.id });
         if ticket == Err(Unmonitored::AllSparesBusy) {
@@ -96,8 +101,13 @@ impl LoopState<'_> {
         let is_deferred = shortage.is_some();
         // The requests that have waited for this command run before the next one of its client.
         self.node.connections().loops().wake();
-        let duration_us = base::clock::monotonic().since(began).0 * 1000;
-        std::thread::sleep(Duration::from_micros(duration_us / 10).min(HEAD_START_MAX));
+        let ended = base::clock::monotonic();
+        let duration = ended.since(began);
+        // A parked request has only waited, perhaps for exclusive access itself.
+        if !matches!(run.outcome, Outcome::Parked) {
+            connection.slow_run = Some(Box::new(SlowRun { ended, duration }));
+        }
+        std::thread::sleep(Duration::from_micros(duration.0 * 100).min(HEAD_START_MAX));
         let forward = self.worker.forward.take();
         self.end_stall(
             stall,
