@@ -11,7 +11,7 @@
 # To run as a non-root user (`--user 1000`), mount a directory owned by that user at /data.
 FROM scratch
 COPY redoubt /usr/bin/redoubt
-LABEL org.opencontainers.image.version=0.4.0
+LABEL org.opencontainers.image.version=1.0.0
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379 26379

@@ -18,7 +18,7 @@ COPY --from=build /source/target/package/image /
 LABEL org.opencontainers.image.title="Redoubt"
 LABEL org.opencontainers.image.description="Highly available in-memory data platform compatible with Redis"
 LABEL org.opencontainers.image.licenses="Apache-2.0"
-LABEL org.opencontainers.image.version=0.4.0
+LABEL org.opencontainers.image.version=1.0.0
 ARG REDOUBT_COMMIT
 LABEL org.opencontainers.image.revision=$REDOUBT_COMMIT
 ENV PATH=/usr/bin

@@ -8,7 +8,7 @@
 name: redoubt
 
 x-server: &server
-  image: redoubt:0.4.0
+  image: redoubt:1.0.0
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

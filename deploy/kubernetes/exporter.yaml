@@ -21,7 +21,7 @@ spec:
     spec:
       containers:
         - name: redis-exporter
-          image: redoubt:0.4.0
+          image: redoubt:1.0.0
           command: [redoubt, exporter]
           args:
             # Service and namespace of the group.
