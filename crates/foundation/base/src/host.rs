@@ -82,6 +82,14 @@ pub fn disable_huge_pages() -> io::Result<bool> {
     Ok(!were_disabled)
 }
 
+/// Reverts [`disable_huge_pages`].
+///
+/// # Errors
+/// Returns an error if the kernel or a system call filter refuses that.
+pub fn allow_huge_pages() -> io::Result<()> {
+    Ok(disable_transparent_huge_pages(false)?)
+}
+
 fn uncounted_pages(release: &str, cpus: u64) -> u64 {
     let mut numbers =
         release.split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));

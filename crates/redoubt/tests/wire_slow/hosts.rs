@@ -204,6 +204,16 @@ fn huge_pages_are_used_only_on_request_and_with_ample_memory() {
 }
 
 #[test]
+fn the_arenas_of_many_cpus_take_no_huge_pages_from_a_small_server() {
+    let server = start("env MALLOC_CONF=narenas:256,thp:always", "--maxmemory-process 256mb");
+    let pages = fs::read_to_string(format!("/proc/{}/smaps_rollup", server.pid())).unwrap();
+    let line = pages.lines().find_map(|line| line.strip_prefix("AnonHugePages:")).unwrap();
+    let kilobytes: u64 = line.split_whitespace().next().unwrap().parse().unwrap();
+    // The allocator maps data and metadata before the server reads its settings.
+    assert!(kilobytes <= 3 * 2_048, "{kilobytes} KB");
+}
+
+#[test]
 fn a_small_margin_above_maxmemory_limits_the_event_loops() {
     let server = start("", "--io-threads 64 --maxmemory-process 256mb --maxmemory 216mb");
     server.wait_for_log("Using at most 10 event loops instead of 64");

@@ -16,8 +16,11 @@ const LIMIT_DIVISOR: u64 = 16;
 
 /// Applies `disable-thp`. Must be called before the threads of the `loops` event loops start.
 pub fn configure(settings: &Settings, loops: usize) {
-    if settings.disable_thp.get() && !usage::requests_huge_pages() {
-        disable();
+    // The first query of the allocator creates sparse statistics for its 4 arenas per CPU. In huge pages, those of 64 CPUs
+    // would take 10 MB, so this precedes the query.
+    let were_allowed = disable();
+    let are_requested = usage::requests_huge_pages() || !settings.disable_thp.get();
+    if !were_allowed || !are_requested {
         return;
     }
     let limit_bytes = startup_limit_bytes(settings);
@@ -25,12 +28,16 @@ pub fn configure(settings: &Settings, loops: usize) {
         * PAGES_PER_THREAD
         * base::host::huge_page_bytes()
         * LIMIT_DIVISOR;
-    if limit_bytes < needed_bytes && disable() {
+    if limit_bytes < needed_bytes {
         tracing::warn!(
             "Disabled transparent huge pages: with {loops} event loops, they need a memory limit of {} MB, and the limit is \
              {} MB. To use them, raise the limit or lower io-threads",
             needed_bytes >> 20,
             limit_bytes >> 20
+        );
+    } else if let Err(error) = base::host::allow_huge_pages() {
+        tracing::warn!(
+            "Cannot enable transparent huge pages: {error}. The server uses small pages"
         );
     }
 }
