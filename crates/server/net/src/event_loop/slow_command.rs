@@ -9,6 +9,7 @@ use super::absence::{DeferredMail, FinishedCommand};
 use super::batches::{execute, is_runnable};
 use super::spare::{Operation, Unmonitored};
 use crate::connection::{Connection, Suspension};
+use base::Millis;
 use engine::connections::mailbox::{Message, Push};
 use engine::connections::slow_commands::SlowRun;
 use engine::connections::tracking::flag;
@@ -20,6 +21,8 @@ use std::time::Duration;
 const DEFERRED_BYTES_MAX: usize = 32 << 20;
 /// After a slow command, its client waits for a tenth of its duration, up to this time.
 const HEAD_START_MAX: Duration = Duration::from_millis(6);
+/// How long the next free spare thread is reserved after a client has found none. It exceeds the interval of the retries.
+const SPARE_RESERVATION: Millis = Millis(50);
 
 /// The result of consecutive requests of one connection.
 pub(super) struct Run {
@@ -66,23 +69,26 @@ impl LoopState<'_> {
     pub(super) fn execute_monitored(&mut self, batch: &RequestBatch, at: usize) -> Option<Run> {
         let slot = batch.pending[at].slot;
         let began = self.now;
-        let slow_commands = self.node.connections().loops().slow_commands();
-        let may_run = |connection: &mut Box<Connection>| {
-            connection.slow_run.take_if(|last| !slow_commands.delays_client(**last, began));
-            // A connection must be in its slot when the rest of its stalled send returns.
-            connection.slow_run.is_none() && connection.stalled_send.is_none()
-        };
-        let Some(mut connection) = self.slots[slot].take_if(may_run) else {
+        // A connection must be in its slot when the rest of its stalled send returns.
+        let must_wait = self.slots[slot].as_deref().is_none_or(|connection| {
+            connection.stalled_send.is_some()
+                || connection.slow_run.as_deref().is_some_and(|last| self.gives_way(*last))
+        });
+        let Some(mut connection) = self.slots[slot].take_if(|_| !must_wait) else {
             self.hold(slot, Suspension::Parked);
             return None;
         };
         let ticket =
             self.begin_operation(Operation::Command { slot, client: connection.session.info.id });
         if ticket == Err(Unmonitored::AllSparesBusy) {
+            if connection.slow_run.is_none() {
+                self.waits.spare_reserved_until = began + SPARE_RESERVATION;
+            }
             self.slots[slot] = Some(connection);
             self.hold(slot, Suspension::Parked);
             return None;
         }
+        connection.slow_run = None;
         let run = self.execute_run(&mut connection, batch, at);
         // Unless a spare thread has taken over, the event loop continues here. Otherwise this thread only has to return
         // the connection, and must not use the other state of the event loop.
@@ -114,6 +120,14 @@ impl LoopState<'_> {
             Some(FinishedCommand { slot, connection, outcome: run.outcome, forward, is_deferred }),
         );
         None
+    }
+
+    /// Returns whether a client whose `last` command was slow lets other work go first. Otherwise a few such clients could
+    /// occupy the spare threads forever.
+    #[cold]
+    fn gives_way(&self, last: SlowRun) -> bool {
+        self.now < self.waits.spare_reserved_until
+            || self.node.connections().loops().slow_commands().delays_client(last, self.now)
     }
 
     /// Executes the pipelined requests of one connection, which share the cost of the monitoring.

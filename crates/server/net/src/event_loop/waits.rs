@@ -40,6 +40,8 @@ pub(super) struct WaitLists {
     /// Connections that wait for memory, and the time of their next poll.
     pub(super) for_memory: VecDeque<usize>,
     pub(super) poll_at: Millis,
+    /// The time until which spare threads are reserved for the clients whose last command was not slow.
+    pub(super) spare_reserved_until: Millis,
     /// The time until which no input is received before it is admitted.
     pub(super) reads_directly_until: Option<Millis>,
 }
