@@ -135,6 +135,11 @@ impl Server {
         self.dir
     }
 
+    /// Returns what the server has logged so far.
+    pub fn log(&self) -> String {
+        self.output.text()
+    }
+
     /// Waits until the server has logged `text`.
     pub fn wait_for_log(&self, text: &str) {
         wait_until(|| self.output.text().contains(text), || format!("no log line has {text:?}"));

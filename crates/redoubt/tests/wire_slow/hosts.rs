@@ -82,7 +82,14 @@ fn a_server_without_descriptors_for_its_event_loops_is_never_ready() {
     }
     let started =
         Server::start_under(&wrapper, tempfile::tempdir().unwrap(), &["--io-threads", "40"]);
-    let Err((_, output)) = started else { panic!("the server has started") };
+    let output = match started {
+        // The first event loop can reply before a later one fails.
+        Ok(mut server) => {
+            assert_eq!(server.code(), Some(1));
+            server.log()
+        }
+        Err((_, output)) => output,
+    };
     assert!(output.contains("Too many open files") && !output.contains("Ready"), "{output}");
 }
 
