@@ -323,7 +323,9 @@ mod tests {
 
     #[test]
     fn members_retain_their_expiry() {
-        for create in ["sadd k 1 2 3", "sadd k 1 b c", "zadd k 0 1 0.5 b"] {
+        let numbers: Vec<_> = (0..200).map(|number| number.to_string()).collect();
+        let large = format!("sadd k {}", numbers.join(" "));
+        for create in ["sadd k 1 2 3", "sadd k 1 b c", &large, "zadd k 0 1 0.5 b"] {
             let mut server = Server::new();
             server.line(create);
             server.check("pexpirememberat k 1 99999999999999", ":1\r\n");

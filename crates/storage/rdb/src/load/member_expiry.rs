@@ -5,6 +5,8 @@ use super::{LoadedValue, Loader};
 use crate::format::{MEMBER_EXPIRY_KEY, MEMBER_EXPIRY_WHEN, opcode};
 use base::Millis;
 use std::collections::BTreeMap;
+use structures::Item;
+use structures::listpack::Listpack;
 
 /// The parser state for one pair of fields.
 #[derive(Debug, Default)]
@@ -41,18 +43,20 @@ impl Loader<'_> {
         if expiries.is_empty() {
             return value;
         }
-        // A collection with expiring members is never packed.
-        match value {
-            LoadedValue::Set(members) => {
-                let with_expiry = |member| {
-                    let at = expiries.remove(&member);
-                    (member, at)
-                };
-                LoadedValue::ExpiringSet(members.into_iter().map(with_expiry).collect())
+        // A collection with expiring members is saved member by member, but the loader packs a small set.
+        let members = match value {
+            LoadedValue::Set(members) => members,
+            LoadedValue::SetPack(pack) => Listpack::of(&pack).iter().map(Item::to_vec).collect(),
+            LoadedValue::SortedSet(members) => {
+                return LoadedValue::ExpiringSortedSet { members, expiries };
             }
-            LoadedValue::SortedSet(members) => LoadedValue::ExpiringSortedSet { members, expiries },
-            other => other,
-        }
+            other => return other,
+        };
+        let with_expiry = |member| {
+            let at = expiries.remove(&member);
+            (member, at)
+        };
+        LoadedValue::ExpiringSet(members.into_iter().map(with_expiry).collect())
     }
 
     /// Reads the name and value of an auxiliary field, if a complete one is next.
