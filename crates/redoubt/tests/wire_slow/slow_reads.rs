@@ -141,7 +141,9 @@ fn serves_others_despite(server: &Server, slow: &[&[&str]], waiting: &[&str]) ->
     client.send(&slow.iter().flat_map(|words| request(words)).collect::<Vec<_>>());
     thread::scope(|scope| {
         let reader = scope.spawn(move || {
-            slow.iter().for_each(|_| assert_eq!(client.reply().as_error(), None));
+            for _ in slow {
+                assert_eq!(client.reply().as_error(), None);
+            }
             clock::monotonic().since(began)
         });
         let mut longest = base::Millis(0);
