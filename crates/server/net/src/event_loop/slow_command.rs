@@ -113,7 +113,7 @@ impl LoopState<'_> {
         if !matches!(run.outcome, Outcome::Parked) {
             connection.slow_run = Some(Box::new(SlowRun { ended, duration }));
         }
-        std::thread::sleep(Duration::from_micros(duration.0 * 100).min(HEAD_START_MAX));
+        std::thread::sleep((Duration::from_millis(duration.0) / 10).min(HEAD_START_MAX));
         let forward = self.worker.forward.take();
         self.end_stall(
             stall,
