@@ -39,6 +39,8 @@ fn prepare(client: &mut Client<TcpStream>) -> Vec<Vec<String>> {
     let scale = if std::env::var_os("PROPTEST_CASES").is_some() { LONG_RUN_SCALE } else { 1 };
     add(client, &["hset", "{b}hash"], scale * FIELDS, |at| vec![at.to_string(), "1".to_owned()]);
     add(client, &["sadd", "{b}set"], scale * MEMBERS, |at| vec![at.to_string()]);
+    // This setting also limits the table of `LCS`.
+    client.set("proto-max-bulk-len", "1gb");
     client.call(&["set", "{b}text", &"ab".repeat(scale.isqrt() * TEXT_BYTES / 2)]);
     assert_eq!(ask(client, "ft.create index prefix 1 {b}doc schema n numeric sortable"), "OK");
     let script = "for n = 1, ARGV[1] do redis.call('hset', KEYS[1] .. n, 'n', n) end";
