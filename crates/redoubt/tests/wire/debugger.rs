@@ -89,6 +89,18 @@ fn the_debugger_output_matches_redis() {
     }
 }
 
+/// Copying the script takes so long that a spare thread continues the event loop, which has no other client.
+#[test]
+fn a_session_starts_after_a_slow_request() {
+    let server = Server::start(&[]);
+    let script = format!("local one = 1\nreturn one --{}", "x".repeat(32 << 20));
+    let mut client = server.connect();
+    client.call(&["script", "debug", "yes"]);
+    assert!(!record_output(&client.call(&["eval", &script, "0"]), &mut Vec::new()));
+    assert!(record_output(&client.call(&["continue"]), &mut Vec::new()));
+    assert_eq!(client.reply(), Value::Integer(1));
+}
+
 /// Neither an idle debugger client nor a disconnected one blocks other clients.
 #[test]
 fn other_clients_are_served_during_a_session() {

@@ -219,6 +219,8 @@ impl LoopState<'_> {
             if self.is_replaced {
                 return Ok(Exit::Replaced);
             }
+            // A command that detaches its connection may also have finished on a replaced thread, outside any batch.
+            self.detach_all();
             // The commands may have sent messages to clients of this event loop, which then go out in the same
             // iteration.
             if self.home.mailbox.has_mail() {

@@ -200,7 +200,6 @@ impl LoopState<'_> {
             self.fail_protocol(slot);
         }
         self.batch = batch;
-        self.detach_all();
     }
 
     /// Runs the requests of `batch`, and returns how many it has handled before a slow command locked this thread out.

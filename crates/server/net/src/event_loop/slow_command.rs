@@ -210,7 +210,6 @@ impl LoopState<'_> {
                 self.resume(other);
             }
         }
-        self.detach_all();
     }
 
     /// Returns the connection of a slow command to its slot.
