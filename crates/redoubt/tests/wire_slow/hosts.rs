@@ -58,6 +58,15 @@ fn check_saves(admin: &mut Client<TcpStream>) {
 }
 
 #[test]
+fn all_event_loops_have_started_before_the_first_reply() {
+    let server = start("", "--io-threads 64 --io-backend epoll");
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap();
+    let targets = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    let drivers = targets.filter(|target| target.ends_with("anon_inode:[eventpoll]")).count();
+    assert!(drivers >= 64, "{drivers} event loops");
+}
+
+#[test]
 fn many_event_loops_leave_descriptors_for_all_clients_and_a_save() {
     // The second limit is too low for 150 clients, unless the test may raise it. Each event loop takes up to 3 descriptors.
     for (limit, served_min) in [("128:1024", 148), ("200:200", 75)] {

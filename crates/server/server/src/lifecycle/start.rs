@@ -36,7 +36,7 @@ use persist::append_only;
 use persist::file_locks::FileLocks;
 use replication::Identity;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Barrier, OnceLock};
 use std::thread::JoinHandle;
 
 /// A running server.
@@ -384,21 +384,22 @@ fn run_loops(
     loops: Vec<net::EventLoop>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let mut threads = Vec::new();
-    let (started, starts) = channel();
+    // No event loop serves clients before all have their memory, so `used_memory` is complete in the first reply.
+    let started = Arc::new(Barrier::new(loops.len() + 1));
     for (index, event_loop) in loops.into_iter().enumerate() {
         let node = Arc::clone(node);
-        let started = started.clone();
+        let started = Arc::clone(&started);
         let body = move || {
             net::take_slices(Slices::Short);
             place(&[&node.settings().server_cpulist]);
-            if let Err(error) = event_loop.run(&node, || started.send(()).unwrap_or_default()) {
+            if let Err(error) = event_loop.run(&node, || _ = started.wait()) {
                 thread::fail(&error.to_string());
             }
         };
         let thread = thread::spawn(&format!("loop-{index}"), OnPanic::ExitProcess, body);
         threads.push(thread.map_err(StartError::cannot("start an event loop thread"))?);
     }
-    starts.iter().take(threads.len()).for_each(drop);
+    started.wait();
     Ok(threads)
 }
 
