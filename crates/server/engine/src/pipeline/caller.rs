@@ -429,6 +429,8 @@ impl Caller<'_, '_> {
         /// A string has two lines, and takes a header and an element of a table.
         const LINE_BYTES: usize = 28;
         let reply = std::mem::take(self.call.reply);
+        // The command's budget has ended, so other clients would evict keys for this buffer while it is examined.
+        let _exemption = Uncounted::new(self.call.worker.node, reply.capacity());
         let lines =
             if reply.starts_with(b"$") { 0 } else { reply.split(|&byte| byte == b'\r').count() };
         if self.reserve(reply.len(), reply.len() + lines * LINE_BYTES) {
