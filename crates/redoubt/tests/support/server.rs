@@ -14,6 +14,10 @@ use tempfile::{TempDir, TempPath};
 
 pub use base::poll::{TIMEOUT, wait_until};
 
+/// The options for a test with a memory margin of a few MB. Each event loop retains about 35 KB of buffers after its first
+/// connection, and every poll of a condition opens one.
+pub const FEW_LOOPS: [&str; 2] = ["--io-threads", "2"];
+
 /// The maximum number of start attempts, because another process may bind the port first.
 const STARTS_MAX: usize = 20;
 

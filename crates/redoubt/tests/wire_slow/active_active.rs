@@ -19,7 +19,7 @@ use crate::support::active_active::{
     NAMES, expect, partition, regions, run, run_all, shown, start, start_in, synchronize,
     synchronize_fully, wait_for,
 };
-use crate::support::server::{Process, Server};
+use crate::support::server::{FEW_LOOPS, Process, Server};
 use std::process::Stdio;
 
 #[test]
@@ -184,7 +184,7 @@ fn a_region_that_receives_the_deletion_of_an_expired_key_reports_an_expiry() {
 
 #[test]
 fn evictions_do_not_cause_more_evictions() {
-    let servers = regions(2);
+    let servers = [start("a", &FEW_LOOPS), start("b", &[])];
     // Only the first region evicts, so only its records and buffers matter.
     let mut client = servers[0].connect();
     let value = "v".repeat(10_000);

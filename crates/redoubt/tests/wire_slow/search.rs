@@ -2,7 +2,7 @@
 
 use crate::support::cluster::{Node, sharded, start_in};
 use crate::support::search::{CREATE, QUERIES, during, fill, flat, indexed_cluster};
-use crate::support::server::{Client, Server, ask, wait_until};
+use crate::support::server::{Client, FEW_LOOPS, Server, ask, wait_until};
 use resp::value::Value;
 use std::collections::BTreeSet;
 use std::net::TcpStream;
@@ -62,7 +62,7 @@ fn a_query_on_a_worker_thread_reaches_the_slow_log() {
 
 #[test]
 fn eviction_counts_the_index_memory_of_evicted_keys() {
-    let server = Server::start(&["--maxmemory-policy", "allkeys-lru"]);
+    let server = Server::start(&[["--maxmemory-policy", "allkeys-lru"], FEW_LOOPS].concat());
     let mut client = server.connect();
     assert_eq!(ask(&mut client, "ft.create i schema t text nostem"), "OK");
     let empty = server.info("used_memory");

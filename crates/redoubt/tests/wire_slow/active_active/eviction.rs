@@ -4,7 +4,7 @@ use crate::support::active_active::{
     expect, partition, run, shown, start, synchronize, synchronize_fully, wait_for,
 };
 use crate::support::cluster;
-use crate::support::server::{Server, wait_until};
+use crate::support::server::{FEW_LOOPS, Server, wait_until};
 
 fn frequency(server: &Server, key: &str) -> u32 {
     run(server, &format!("object freq {key}")).parse().unwrap()
@@ -77,7 +77,7 @@ fn deleted_and_expired_keys_do_not_fill_the_memory_during_a_partition() {
 
 #[test]
 fn a_region_that_cannot_evict_stops_merging_above_its_limit() {
-    let servers = [start("a", &[]), start("b", &[])];
+    let servers = [start("a", &[]), start("b", &FEW_LOOPS)];
     synchronize(&servers);
     let limit = servers[1].info("used_memory") + (2 << 20);
     servers[1].connect().set("maxmemory", &limit.to_string());
