@@ -11,6 +11,7 @@ mod kernel;
 pub mod lazyfree;
 pub mod pressure;
 pub mod process;
+mod refresh;
 pub(crate) mod sampler;
 mod shared_reads;
 mod thread_caches;

@@ -5,6 +5,7 @@
 //! and, while a limit is set, adjusted from the thread counters after every command. Allocations by threads that do not
 //! publish their counters appear within 100 ms.
 
+use super::refresh::SharedRefresh;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -57,7 +58,8 @@ impl Local {
 
 /// Returns the total bytes allocated, including the table of shared names.
 pub fn used_memory() -> u64 {
-    let _epoch = tikv_jemalloc_ctl::epoch::advance();
+    static REFRESH: SharedRefresh = SharedRefresh::new();
+    REFRESH.run(|| _ = tikv_jemalloc_ctl::epoch::advance());
     let allocated = tikv_jemalloc_ctl::stats::allocated::read().unwrap_or(0);
     (allocated as u64).saturating_sub(cached_bytes()) + structures::names::memory_bytes() as u64
 }
