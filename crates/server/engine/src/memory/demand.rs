@@ -120,6 +120,10 @@ impl Demand {
     pub fn poll(&self, node: &Node, held_bytes: usize) -> Supply {
         let waited_us = monotonic_us().saturating_sub(self.since_us);
         if waited_us < WAIT_US_MAX {
+            if self.awaits_pass(node) {
+                node.note_demand();
+                return Supply::Pending;
+            }
             if let Some(reservation) = node.try_reserve(self.bytes) {
                 return Supply::Ready(reservation);
             }
@@ -129,6 +133,18 @@ impl Demand {
             }
         }
         Supply::Refused
+    }
+
+    /// Returns whether an urgent pass must free more pages first. A full poll purges and visits every arena, so those of many
+    /// event loops would take the allocator's lock and the CPUs from that pass.
+    fn awaits_pass(&self, node: &Node) -> bool {
+        // No pass is likely to free that much, so a full poll may refuse the demand at once.
+        if !node.memory().defrag().is_urgent() || self.bytes as u64 >= node.levels().0 / 2 {
+            return false;
+        }
+        node.measure_memory();
+        let needed_bytes = node.committed_bytes().saturating_add(self.bytes as u64);
+        needed_bytes > node.levels().grantable() + usage::dirty_bytes()
     }
 
     /// Returns whether waiting can help.
