@@ -91,15 +91,9 @@ fn a_server_without_descriptors_for_its_event_loops_is_never_ready() {
     }
     let started =
         Server::start_under(&wrapper, tempfile::tempdir().unwrap(), &["--io-threads", "40"]);
-    let output = match started {
-        // The first event loop can reply before a later one fails.
-        Ok(mut server) => {
-            assert_eq!(server.code(), Some(1));
-            server.log()
-        }
-        Err((_, output)) => output,
-    };
-    assert!(output.contains("Too many open files") && !output.contains("Ready"), "{output}");
+    let Err((_, output)) = started else { panic!("the server has replied") };
+    // The text for `EMFILE` depends on the C library.
+    assert!(output.contains("(os error 24)") && !output.contains("Ready"), "{output}");
 }
 
 #[test]
