@@ -381,5 +381,6 @@ fn add_and_remove_shard(up: &Up) {
     for id in ids.iter().rev() {
         up.wait_for(&format!("cli --cluster del-node @0 {id}"), "CLUSTER RESET SOFT");
     }
-    assert_eq!(members().len(), 9);
+    // A MEET that a node has sent before its reset is listed as a handshake for a moment.
+    wait_until(|| members().len() == 9, || up.ask(0, "cluster nodes"));
 }
