@@ -138,13 +138,14 @@ impl Demand {
     /// Returns whether an urgent pass must free more pages first. A full poll purges and visits every arena, so those of many
     /// event loops would take the allocator's lock and the CPUs from that pass.
     fn awaits_pass(&self, node: &Node) -> bool {
-        // No pass is likely to free that much, so a full poll may refuse the demand at once.
-        if !node.memory().defrag().is_urgent() || self.bytes as u64 >= node.levels().0 / 2 {
+        let levels = node.levels();
+        // A full poll may refuse a larger demand at once.
+        if !node.memory().defrag().is_urgent() || self.bytes as u64 >= levels.recoverable() {
             return false;
         }
         node.measure_memory();
         let needed_bytes = node.committed_bytes().saturating_add(self.bytes as u64);
-        needed_bytes > node.levels().grantable() + usage::dirty_bytes()
+        needed_bytes > levels.grantable() + usage::dirty_bytes()
     }
 
     /// Returns whether waiting can help.
@@ -172,7 +173,7 @@ impl Demand {
             || waited_us < PATIENCE_US && node.has_unpurged_pages();
         match shortage.remedy(waited_us) {
             // Wait for reliable sizes, unless the shortage is so large that no such change is likely to cover it.
-            _ if is_unreliable && shortage.missing < levels.0 / 2 => {}
+            _ if is_unreliable && shortage.missing < levels.recoverable() => {}
             Remedy::Refuse => return false,
             // The data is still above the limit of an earlier loan, so a further one would evict for the same bytes
             // twice.

@@ -36,6 +36,11 @@ impl Levels {
         usize::try_from(self.unit() / 8).unwrap_or(usize::MAX).min(8 << 20)
     }
 
+    /// Returns the most that defragmentation, the freeing of a database or a purge is likely to release.
+    pub(super) fn recoverable(self) -> u64 {
+        self.0 / 2
+    }
+
     pub(crate) fn reclaim(self) -> u64 {
         self.0 - 3 * self.unit()
     }

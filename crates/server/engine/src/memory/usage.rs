@@ -1,6 +1,6 @@
 //! Memory usage tracking that costs one branch per command.
 //!
-//! The allocator computes its totals only on demand, which takes tens of microseconds, but its per-thread counters of
+//! The allocator computes its totals only on demand, which takes tens of microseconds per arena, but its per-thread counters of
 //! allocated and freed bytes cost nothing. The node's estimate is therefore set from the totals 10 times per second
 //! and, while a limit is set, adjusted from the thread counters after every command. Allocations by threads that do not
 //! publish their counters appear within 100 ms.
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tikv_jemalloc_ctl::thread::{ThreadLocal, allocatedp, deallocatedp};
 use tikv_jemalloc_ctl::{Access, AsName};
 
-/// How long eviction trusts the allocator's total before it reads a new one, in microseconds. A reading takes about 0.1 ms.
+/// How long eviction trusts the allocator's total before it reads a new one, in microseconds.
 const CONFIRMED_US: u64 = 100_000;
 /// How far uncounted memory may shrink before eviction reads a new total, in bytes.
 const NOT_COUNTED_STEP_BYTES: u64 = 256 << 10;
