@@ -97,6 +97,12 @@ impl Inventory {
         Some(Fingerprint { state: State::default(), ..replaced })
     }
 
+    /// Returns the latest modification time of the listed files.
+    fn last_written(&self) -> Option<Millis> {
+        let states = self.snapshots.iter().map(|listed| listed.state).chain(self.manifest);
+        states.map(|state| state.written).max()
+    }
+
     fn parse(text: &str) -> Option<Inventory> {
         let mut lines = text.strip_suffix("end\n")?.lines();
         let id = |token: &str| u128::from_str_radix(token, 16).ok().map(FileId);
@@ -177,7 +183,11 @@ pub enum Origin {
     /// The server wrote the snapshot.
     Server,
     /// The snapshot was added externally.
-    External,
+    External {
+        /// If the directory may be a copy, the latest modification time in the inventory. The server ran until at least
+        /// then, whereas the times of the files may be those of the copy.
+        before_copy: Option<Millis>,
+    },
 }
 
 /// Determines the origin of the snapshot configured in `settings`.
@@ -208,26 +218,18 @@ pub fn origin(settings: &Settings, disk: &Arc<dyn Disk>) -> io::Result<Origin> {
     Ok(if note.snapshots.iter().any(is_same) {
         Origin::Server
     } else if has_same_aof {
-        Origin::External
+        Origin::External { before_copy: note.last_written().filter(|_| may_be_copy) }
     } else {
         Origin::Unknown
     })
-}
-
-/// If the directory is a copy, returns the latest modification time in the inventory. The server ran until at least then,
-/// whereas the times of the files may be those of the copy.
-pub fn time_before_copy(settings: &Settings, disk: &dyn Disk) -> Option<Millis> {
-    let path = path(settings);
-    let inventory = Inventory::read(disk, &path)?;
-    let is_copy = !disk.metadata(&path).ok()?.id.matches(inventory.id);
-    let states = inventory.snapshots.iter().map(|listed| listed.state).chain(inventory.manifest);
-    states.map(|state| state.written).max().filter(|_| is_copy)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use base::disk::memory::MemoryDisk;
+
+    const IN_PLACE: Origin = Origin::External { before_copy: None };
 
     #[test]
     fn detects_whether_the_server_wrote_the_snapshot() {
@@ -253,18 +255,19 @@ mod tests {
         note(&settings, &disk, None).unwrap();
         check(Origin::Server, "at the end of a save");
         put("dump.rdb", b"REDIS0010 new");
-        check(Origin::External, "another file with the same bytes");
+        check(IN_PLACE, "another file with the same bytes");
         put("appendonlydir/appendonly.aof.manifest", b"");
         check(Origin::Unknown, "the append-only file was put there too");
         note(&settings, &disk, None).unwrap();
         put("dump.rdb", b"REDIS0010 new");
-        check(Origin::External, "next to the AOF listed in the inventory");
+        check(IN_PLACE, "next to the AOF listed in the inventory");
         put("redoubt.dump.rdb.note", &memory.bytes(&path(&settings)).unwrap());
         check(Origin::Server, "a copy of the directory");
         put("dump.rdb", b"REDIS0010 old");
         check(Origin::Server, "a copy of the directory that was taken during the save");
         put("dump.rdb", b"REDIS0010 other");
-        check(Origin::External, "other bytes in a copy of the directory");
+        let found = origin(&settings, &disk).unwrap();
+        assert!(matches!(found, Origin::External { before_copy: Some(_) }), "{found:?}");
     }
 
     /// The packaged binary of 0.4.0 recorded no creation times either.
@@ -285,11 +288,14 @@ mod tests {
         let copy = dir.path().join("copy");
         std::fs::copy(snapshot(&settings), &copy).unwrap();
         std::fs::rename(copy, snapshot(&settings)).unwrap();
-        assert_eq!(origin(&settings, &disk).unwrap(), Origin::External);
+        assert_eq!(origin(&settings, &disk).unwrap(), IN_PLACE);
         // This is what `cp -a` leaves if the copy of the inventory reuses its inode.
         let file = std::fs::File::options().write(true).open(&path).unwrap();
         file.set_modified(std::time::UNIX_EPOCH).unwrap();
         assert_eq!(origin(&settings, &disk).unwrap(), Origin::Server);
+        std::fs::write(snapshot(&settings), b"REDIS0012").unwrap();
+        let before_copy = Some(old.snapshots[0].state.written);
+        assert_eq!(origin(&settings, &disk).unwrap(), Origin::External { before_copy });
     }
 
     #[test]

@@ -415,7 +415,7 @@ mod tests {
                 let origin = || inventory::origin(&settings, node.persistence().disk()).unwrap();
                 assert_eq!(origin(), inventory::Origin::Server, "call {call}");
                 memory.put(Path::new("/d/dump.rdb"), b"a backup");
-                assert_eq!(origin(), inventory::Origin::External, "call {call}");
+                assert!(matches!(origin(), inventory::Origin::External { .. }), "call {call}");
                 save().unwrap();
             }
         }

@@ -156,7 +156,7 @@ impl StartupData {
         };
         let spares_snapshot = match snapshot.and_then(|snapshot| snapshot.head().history) {
             // The other server may have run without the append-only file, or the snapshot may be a copy after all.
-            _ if matches!(arrival, Arrival::Save | Arrival::Unknown) => true,
+            _ if arrival == Arrival::Save => true,
             Some((replid, offset)) if file.histories.contains(&replid) => {
                 file.place.is_some_and(|end| offset > end.offset)
             }

@@ -32,10 +32,8 @@ const TOLERANCE: Millis = Millis(1_250);
 pub(super) enum Arrival {
     /// Nothing shows that the snapshot has arrived since the server last ran.
     Earlier,
-    /// The snapshot is newer than an append-only file that another server has opened, or that was put there too. Nothing
-    /// shows whether the two belong together.
-    Unknown,
-    /// Another server seems to have saved the snapshot there.
+    /// Another server seems to have saved the snapshot there, or the append-only file was put there too. Nothing shows
+    /// whether the two belong together.
     Save,
     /// A user has restored the snapshot.
     Restore,
@@ -95,12 +93,11 @@ pub(super) fn arrival(
     if file.changed <= appended.unwrap_or_default() {
         return Ok(Arrival::Earlier);
     }
-    match inventory::origin(settings, &disk)? {
+    let before_copy = match inventory::origin(settings, &disk)? {
         Origin::Server => return Ok(Arrival::Earlier),
-        Origin::Unknown => return Ok(Arrival::Unknown),
-        Origin::External => {}
-    }
-    let before_copy = inventory::time_before_copy(settings, &*disk);
+        Origin::Unknown => return Ok(Arrival::Save),
+        Origin::External { before_copy } => before_copy,
+    };
     let noted = before_copy.unwrap_or(disk.metadata(&inventory::path(settings))?.written);
     // Another server can only have run in the directory after this one.
     let is_later = |point: &Millis| point.0 / 1000 >= noted.0 / 1000;
