@@ -5,6 +5,7 @@ use super::call::Call;
 use super::deferral::{UNRESERVED_REQUEST_BYTES, batch_write_bytes};
 use super::key_checks::ExecutionPath;
 use super::prepare;
+use super::run::show_command;
 use super::worker::Worker;
 use crate::args::Request;
 use crate::budget::{Budget, Exceeded};
@@ -126,6 +127,7 @@ impl Call<'_, '_> {
 
     /// Runs the transaction, whose keys have been prepared.
     pub(super) fn exec(&mut self, command: &'static CommandEntry, request: Request<'_>) -> Outcome {
+        show_command(self.session, command.index);
         let nothing = Request::new(&[], &[]);
         let start = self.reply.len();
         let began_us = self.worker.clock_us;

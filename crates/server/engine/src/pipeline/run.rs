@@ -122,11 +122,10 @@ impl Worker<'_> {
         if let Some(queue) = &session.queue {
             if command.flags.has(Flag::RunsQueued) {
                 let previous = session.info.last_command();
-                show_command(session, command.index);
                 let outcome = self.exec(session, command, request, out);
-                if matches!(outcome, Outcome::Parked) {
-                    show_command(session, previous);
-                }
+                // A transaction shows itself once it has its locks, but it can be refused earlier, or be parked later.
+                let is_parked = matches!(outcome, Outcome::Parked);
+                show_command(session, if is_parked { previous } else { command.index });
                 return outcome;
             }
             if !command.flags.has(Flag::NotQueued) {
@@ -283,7 +282,7 @@ impl Worker<'_> {
 /// Sets the last command that `CLIENT LIST` reports. A parked command is not reported, because the commands of other
 /// clients can still precede it.
 #[inline]
-fn show_command(session: &Session, index: usize) {
+pub(super) fn show_command(session: &Session, index: usize) {
     session.info.set_last_command(index);
 }
 
