@@ -1,6 +1,6 @@
 //! Closing connections: by the client, by the server, half-closed, and while a command is blocked.
 
-use crate::support::server::{Server, request};
+use crate::support::server::{Server, request, wait_until};
 use resp::value::Value;
 
 #[test]
@@ -20,6 +20,26 @@ fn a_half_closed_client_gets_its_replies() {
         client.end_sending();
         assert_eq!(client.rest(), b"+PONG\r\n".repeat(2_000));
     }
+}
+
+#[test]
+fn the_event_loops_count_their_connections_until_they_close() {
+    let server = Server::start(&["--io-threads", "2"]);
+    let mut observer = server.connect();
+    let mut wait_for_total = |expected: usize| {
+        let is_reached = || {
+            let reply = observer.call(&["info", "threads"]);
+            let text = reply.as_text().unwrap();
+            let counts = text.split(":clients=").skip(1);
+            let counts = counts.map(|rest| rest.split(',').next().unwrap().parse::<usize>());
+            counts.map(Result::unwrap).sum::<usize>() == expected
+        };
+        wait_until(is_reached, || format!("the event loops do not report {expected} clients"));
+    };
+    let clients = [(); 5].map(|()| server.connect());
+    wait_for_total(6);
+    drop(clients);
+    wait_for_total(1);
 }
 
 #[test]

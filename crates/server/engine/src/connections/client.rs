@@ -15,7 +15,7 @@ use base::lock::{Mutex, Rank};
 use conf::ClassLimit;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use totals::{ClientTotals, Contribution};
+use totals::{ClientTotals, Contribution, activity_period};
 
 /// The connection is being closed.
 const CLOSING: u8 = 1;
@@ -268,6 +268,7 @@ impl ClientInfo {
                 is_blocked: self.blocked.load(Ordering::Relaxed),
                 is_subscriber: self.subscribes(),
                 watched_keys: self.watching.load(Ordering::Relaxed),
+                active_in: Some(activity_period(self.last_interaction())),
             };
             self.totals.replace(std::mem::replace(old, new), new);
         }
@@ -503,7 +504,11 @@ impl ClientInfo {
     /// Restarts the idle time.
     #[inline]
     pub fn touch(&self, now: Millis) {
+        let before = self.last_interaction();
         self.last_interaction.store(now.0, Ordering::Relaxed);
+        if activity_period(before) != activity_period(now) {
+            self.update_totals();
+        }
     }
 
     /// Counts received bytes, and restarts the idle time.

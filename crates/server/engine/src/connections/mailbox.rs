@@ -156,6 +156,8 @@ pub struct Mailbox {
     is_awake: AtomicBool,
     /// The event loop has no connections. The fences in `set_vacant` and `Loops::wake` order the `Relaxed` accesses.
     is_vacant: AtomicBool,
+    /// The number of the event loop's connections, for `INFO`.
+    clients: AtomicUsize,
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -183,6 +185,7 @@ impl Mailbox {
             notified: AtomicBool::new(false),
             is_awake: AtomicBool::new(false),
             is_vacant: AtomicBool::new(false),
+            clients: AtomicUsize::new(0),
             wake,
         }
     }
@@ -252,6 +255,16 @@ impl Mailbox {
 
     pub(super) fn is_vacant(&self) -> bool {
         self.is_vacant.load(Ordering::Relaxed)
+    }
+
+    /// Records the number of the event loop's connections.
+    pub fn set_clients(&self, count: usize) {
+        self.clients.store(count, Ordering::Relaxed);
+    }
+
+    /// Returns that number.
+    pub fn clients(&self) -> usize {
+        self.clients.load(Ordering::Relaxed)
     }
 
     /// Returns the total number of messages sent, which is the sequence number of the next one.

@@ -193,6 +193,7 @@ impl LoopState<'_> {
             return;
         }
         self.by_id.insert(id, slot);
+        self.home.mailbox.set_clients(self.by_id.len());
         let mut connection = Box::new(Connection::new(socket, Session::new(info)));
         connection.limit_socket(self.node.socket_bytes_max());
         if is_endpoint {

@@ -157,6 +157,7 @@ impl LoopState<'_> {
                 self.dirty.push(slot);
             }
             self.by_id.insert(connection.session.info.id, slot);
+            self.home.mailbox.set_clients(self.by_id.len());
             self.slots[slot] = Some(Box::new(connection));
             self.register(slot);
         }

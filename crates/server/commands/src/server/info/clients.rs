@@ -5,9 +5,6 @@ use super::context::{InfoContext, count};
 use base::Millis;
 use engine::role::pause::Extent;
 
-/// A client is active for this long after a request, as in Redis.
-const ACTIVE_IDLE_MAX: Millis = Millis(512);
-
 pub(super) const FIELDS: &[Field] = &[
     Always("connected_clients", |info| {
         let replicas = info.clients().totals().replicas.get();
@@ -31,11 +28,7 @@ pub(super) const FIELDS: &[Field] = &[
     Always("pubsub_clients", |info| count(&info.clients().totals().subscribers)),
     Always("watching_clients", |info| count(&info.clients().totals().watchers)),
     Always("total_watched_keys", |info| count(&info.clients().totals().watched_keys)),
-    Later("active_clients", |info| {
-        let idle_times =
-            info.all_clients().iter().map(|one| info.now.since(one.last_interaction()));
-        idle_times.filter(|idle| *idle <= ACTIVE_IDLE_MAX).count().to_string()
-    }),
+    Later("active_clients", |info| info.clients().totals().active.count(info.now).to_string()),
     // As in Valkey, but only during a pause of CLIENT PAUSE.
     When("paused_reason", |info| client_pause(info).map(|_| "client_pause".into())),
     When("paused_actions", |info| {

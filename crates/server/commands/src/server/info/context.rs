@@ -4,7 +4,6 @@ use super::cpu::Times;
 use super::process::ProcessMemory;
 use base::{Millis, RunId};
 use engine::Node;
-use engine::connections::client::ClientInfo;
 use engine::connections::client::registry::Clients;
 use engine::data::survey::Summary;
 use engine::role::replication::{Link, ReplicaRow};
@@ -26,7 +25,6 @@ pub(in crate::server) struct InfoContext<'a> {
     pub(in crate::server) is_part: bool,
     /// The client has requested `keysizes` by name, which justifies a scan of all keys.
     pub(super) scans_keys: bool,
-    all_clients: OnceCell<Vec<Arc<ClientInfo>>>,
     key_counts: OnceCell<Vec<(DbId, KeyCounts)>>,
     summary: OnceCell<Arc<Summary>>,
     memory: OnceCell<Memory>,
@@ -76,7 +74,6 @@ impl<'a> InfoContext<'a> {
             is_endpoint: false,
             is_part: false,
             scans_keys: false,
-            all_clients: OnceCell::new(),
             key_counts: OnceCell::new(),
             summary: OnceCell::new(),
             memory: OnceCell::new(),
@@ -88,10 +85,6 @@ impl<'a> InfoContext<'a> {
     /// Returns the number of cluster bus connections and their memory usage in bytes.
     pub(in crate::server) fn cluster_links(&self) -> (usize, usize) {
         self.node.services().cluster().map_or((0, 0), ClusterService::links)
-    }
-
-    pub(super) fn all_clients(&self) -> &[Arc<ClientInfo>] {
-        self.all_clients.get_or_init(|| self.clients().all())
     }
 
     pub(super) fn key_counts(&self) -> &[(DbId, KeyCounts)] {

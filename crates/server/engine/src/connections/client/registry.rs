@@ -45,6 +45,7 @@ impl Clients {
     pub fn add(&self, origin: Origin) -> Arc<ClientInfo> {
         let id = origin.id_offset + self.next_id.fetch_add(1, Ordering::Relaxed);
         let info = Arc::new(ClientInfo::new(id, origin, Arc::clone(&self.totals)));
+        info.update_totals();
         self.by_id.lock().insert(info.id, Arc::clone(&info));
         self.count.fetch_add(1, Ordering::Relaxed);
         self.accepted.add(u64::from(!info.primary));

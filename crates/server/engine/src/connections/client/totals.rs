@@ -6,6 +6,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// The length of each of the two periods that a recent peak covers, in milliseconds.
 const PEAK_PERIOD_MS: u64 = 4_000;
+/// The resolution of the time of a connection's last activity, in milliseconds.
+const ACTIVITY_PERIOD_MS: u64 = 128;
+/// The number of those periods for which a connection counts as active, as in Redis.
+const ACTIVITY_PERIODS: usize = 4;
+/// The bits of a count of connections. The other bits of a word hold the periods of 2,000 years.
+const COUNT_BITS: u32 = 25;
 
 /// The state of one connection that the totals include.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,6 +20,8 @@ pub(super) struct Contribution {
     pub(super) is_blocked: bool,
     pub(super) is_subscriber: bool,
     pub(super) watched_keys: u32,
+    /// The [`activity_period`] of the last request or reply.
+    pub(super) active_in: Option<u64>,
 }
 
 /// The numbers of registered connections in each state.
@@ -29,6 +37,8 @@ pub struct ClientTotals {
     pub watchers: Counter,
     /// The sum of the keys that each connection watches.
     pub watched_keys: Counter,
+    /// The connections that have recently sent or received data.
+    pub active: RecentActivity,
     /// The largest recent query buffer.
     pub input_peak: RecentPeak,
     /// The largest recent output buffer.
@@ -46,12 +56,53 @@ impl ClientTotals {
         adjust(&self.subscribers, |one| one.is_subscriber.into());
         adjust(&self.watchers, |one| (one.watched_keys > 0).into());
         adjust(&self.watched_keys, |one| one.watched_keys.into());
+        if old.active_in != new.active_in {
+            old.active_in.into_iter().for_each(|period| self.active.leave(period));
+            new.active_in.into_iter().for_each(|period| self.active.enter(period));
+        }
     }
 
     /// Forgets old peaks. `now` is the monotonic time.
     pub(crate) fn tick(&self, now: Millis) {
         self.input_peak.tick(now);
         self.output_peak.tick(now);
+    }
+}
+
+/// Returns the number of the period that contains the monotonic time `time`.
+#[inline]
+pub(super) fn activity_period(time: Millis) -> u64 {
+    time.0 / ACTIVITY_PERIOD_MS
+}
+
+/// The number of connections whose last activity was in each of the latest periods.
+///
+/// A slot has the number of its period above the [`COUNT_BITS`] of the count. A later period thus replaces
+/// both at once, and a connection that becomes idle needs no update.
+#[derive(Debug, Default)]
+pub struct RecentActivity([AtomicU64; ACTIVITY_PERIODS]);
+
+impl RecentActivity {
+    /// Returns the number of connections that are active at the monotonic time `now`.
+    pub fn count(&self, now: Millis) -> u64 {
+        let oldest = activity_period(now).saturating_sub(ACTIVITY_PERIODS as u64 - 1);
+        let slots = self.0.iter().map(|slot| slot.load(Ordering::Relaxed));
+        slots.filter(|slot| slot >> COUNT_BITS >= oldest).map(|slot| slot % (1 << COUNT_BITS)).sum()
+    }
+
+    fn enter(&self, period: u64) {
+        let empty = period << COUNT_BITS;
+        // A thread with an outdated time must not count in a later period.
+        self.update(period, |slot| (slot >> COUNT_BITS <= period).then(|| slot.max(empty) + 1));
+    }
+
+    fn leave(&self, period: u64) {
+        self.update(period, |slot| (slot >> COUNT_BITS == period).then(|| slot - 1));
+    }
+
+    fn update(&self, period: u64, change: impl FnMut(u64) -> Option<u64>) {
+        let slot = &self.0[usize::try_from(period % ACTIVITY_PERIODS as u64).unwrap_or_default()];
+        let _is_outdated = slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
     }
 }
 
@@ -101,6 +152,27 @@ mod tests {
         assert_eq!(peak.get(), 9);
         peak.tick(Millis(2 * PEAK_PERIOD_MS));
         assert_eq!(peak.get(), 2);
+    }
+
+    #[test]
+    fn a_connection_is_active_for_four_periods_after_its_last_request() {
+        let clients = Clients::default();
+        let [one, other] = [(); 2].map(|()| clients.add(Origin::default()));
+        let start = other.created.0.next_multiple_of(ACTIVITY_PERIOD_MS);
+        let at = |periods: u64| Millis(start + periods * ACTIVITY_PERIOD_MS);
+        let count = |now: Millis| clients.totals().active.count(now);
+        assert_eq!([count(one.created), count(at(4))], [2, 0]);
+        one.touch(at(10));
+        one.touch(at(11));
+        other.touch(at(10));
+        assert_eq!([11, 13, 14, 15].map(at).map(count), [2, 2, 1, 0]);
+        // This period replaces the one in which `other` was counted.
+        one.touch(at(14));
+        clients.remove(other.id);
+        assert_eq!(count(at(14)), 1);
+        clients.remove(one.id);
+        one.touch(at(15));
+        assert_eq!(count(at(15)), 0);
     }
 
     #[test]
