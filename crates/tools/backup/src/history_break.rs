@@ -9,6 +9,7 @@
 
 use crate::archive::{self, Backup, Position};
 use crate::fields::{field, number};
+use crate::maps;
 use crate::store::Store;
 use crate::time;
 use base::Millis;
@@ -46,8 +47,13 @@ impl Break {
     pub(crate) fn detect(store: &Store, start: Position) -> io::Result<Option<Break>> {
         let Some(previous) = newest(store)? else { return Ok(None) };
         let Some(keys) = previous.end.keys else { return Ok(None) };
-        let has_lost_most = start.keys.is_some_and(|remaining| remaining < keys.div_ceil(2));
-        if previous.end.replid == start.replid || !has_lost_most {
+        let has_lost_most =
+            |of: u64| start.keys.is_some_and(|remaining| remaining < of.div_ceil(2));
+        if previous.end.replid == start.replid || !has_lost_most(keys) {
+            return Ok(None);
+        }
+        // A failover also changes the replication ID, so the keys may have left with their slots meanwhile.
+        if !has_lost_most(keys_of_retained_slots(store, keys, previous.end.time)?) {
             return Ok(None);
         }
         // Of several breaks, the one with the most data is retained.
@@ -73,6 +79,17 @@ impl Break {
             self.keys
         )
     }
+}
+
+/// Estimates how many of the `keys` that a shard had at `time` are in slots that it still owns. A group retains all.
+fn keys_of_retained_slots(store: &Store, keys: u64, time: Millis) -> io::Result<u64> {
+    let maps = maps::read(&store.root())?;
+    let earlier = maps.iter().rfind(|map| map.time <= time);
+    let [before, now] = [earlier, maps.last()].map(|map| map?.line(store.directory()));
+    let (Some(before), Some(now)) = (before, now) else { return Ok(keys) };
+    let retained = before.slots.iter().filter(|slot| now.slots.contains(*slot)).count();
+    let share = keys.saturating_mul(retained as u64).checked_div(before.slots.len() as u64);
+    Ok(share.unwrap_or(keys))
 }
 
 fn newest(store: &Store) -> io::Result<Option<Backup>> {
@@ -133,6 +150,22 @@ mod tests {
             assert!(!add(&store, 1_000, b'a', 100));
             assert_eq!(add(&store, 2_000, history, keys), expected, "{keys}");
             assert_eq!(refusal(&store).is_some(), expected, "{keys}");
+        }
+    }
+
+    #[test]
+    fn keys_that_have_left_with_their_slots_are_not_lost() {
+        for (slots, keys, expected) in
+            [("50-99", 25, false), ("50-99", 24, true), ("100-199", 0, false), ("0-199", 49, true)]
+        {
+            let (_, root) = Memory::store();
+            for (time, slots) in [(100, "0-9"), (500, "0-99"), (1_500, slots)] {
+                let name = format!("{}/{}", maps::DIRECTORY, naming::name(Millis(time)));
+                root.put(&name, format!("time {time} 0\nshard-a {slots}\n").as_bytes()).unwrap();
+            }
+            let store = root.within("shard-a");
+            add(&store, 1_000, b'a', 100);
+            assert_eq!(add(&store, 2_000, b'b', keys), expected, "{keys} keys in {slots}");
         }
     }
 
