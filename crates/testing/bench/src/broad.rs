@@ -12,10 +12,11 @@ use self::driver::Driver;
 use super::report::{self, Sample, check_minimum, check_target, median, quartile, table_header};
 use super::server::{self, Server, ServerConfig};
 use super::{BASELINE_LABEL, BenchContext, GENERATOR_CPU, REDOUBT, SERVER_CPU};
-use harness::failure::{During, Outcome, ensure};
+use harness::failure::{During, Failure, Outcome, ensure};
 use harness::node::START_MS;
 use harness::verdicts::Verdicts;
-use harness::wire::Wire;
+use harness::wait;
+use harness::wire::{ValueExt, Wire};
 use std::fmt::Write;
 
 /// The target for the geometric mean of the ratios.
@@ -26,6 +27,22 @@ const WORST_RATIO_MAX: f64 = 1.1;
 const BASELINE_RATIO_MAX: f64 = 1.05;
 /// The target for the throughput of `BullMQ`, relative to Redis 8.8.
 const BULLMQ_SPEEDUP_MIN: f64 = 1.2;
+/// The workloads with which active-active regions are trained.
+const REGION_WORKLOADS: [&str; 13] = [
+    "Strings: SET",
+    "Strings: SET with an expiry",
+    "Strings: INCR",
+    "Keys: SET, DEL",
+    "Hashes: HSET",
+    "Hashes: HSET of 10 fields of 1 KB",
+    "Hashes: HINCRBY",
+    "Sets: SADD, SREM",
+    "Sorted sets: ZADD in small sets",
+    "Sorted sets: ZINCRBY",
+    "Lists: LPUSH, RPOP",
+    "Streams: XADD with MAXLEN",
+    "Transactions: MULTI with 3 writes",
+];
 
 /// The result of one workload.
 struct Row {
@@ -98,6 +115,40 @@ pub(crate) fn train(with: &BenchContext<'_>) -> Outcome {
         wire.ok(&["FLUSHALL", "SYNC"])?;
     }
     server.end()
+}
+
+/// Runs the common writes in one of two active-active regions, and shuts both down gracefully.
+pub(crate) fn train_regions(with: &BenchContext<'_>) -> Outcome {
+    let start = |name: &str| {
+        let settings = vec![format!("region-name {name}")];
+        let config = ServerConfig::unpinned("Redoubt", &with.programs[REDOUBT].1, settings);
+        Server::start(config, &with.directory.join(name))
+    };
+    let mut writer = start("writer")?;
+    let reader = start("reader")?;
+    for (server, name, peer) in [(&writer, "reader", &reader), (&reader, "writer", &writer)] {
+        let peers = format!("{name}=127.0.0.1:{}", peer.port());
+        Wire::open(server.port(), START_MS, None)?.ok(&[
+            "CONFIG",
+            "SET",
+            "region-peers",
+            &peers,
+        ])?;
+    }
+    let mut wire = Wire::open(writer.port(), START_MS, None)?;
+    for wanted in REGION_WORKLOADS {
+        let found = cases::all().find(|(name, _)| name == wanted);
+        let (name, case) = found.ok_or_else(|| Failure::new(format!("no workload {wanted}")))?;
+        wait::retry("the other region to have all writes", || {
+            let count = wire.ok(&["REGION", "WAIT", "1", "1000"])?.text();
+            ensure(count == "1", || format!("REGION WAIT returns {count}"))
+        })?;
+        wire.ok(&["FLUSHALL", "SYNC"])?;
+        let driver = Driver::new(writer.port(), case, with);
+        driver.and_then(|mut driver| driver.measure(&mut writer, with.plan)).during(|| name)?;
+    }
+    writer.end()?;
+    reader.end()
 }
 
 /// Returns whether `name` contains one of the comma-separated parts of `only`, ignoring case.

@@ -12,11 +12,13 @@ use std::path::Path;
 const PRODUCTION_MS: u64 = 1_000;
 /// The duration of each workload of the broad benchmark.
 const BROAD_MS: u64 = 100;
+/// The duration of each of those that also run in active-active regions.
+const REGIONS_MS: u64 = 500;
 const KEYS: u64 = 20_000;
 const IDLE_CONNECTIONS: usize = 100;
 
 /// Runs the training load and shuts each server down gracefully. It covers replication, the AOF, scripts, eviction, TLS,
-/// a cluster, snapshots and every group of core commands, with epoll and, if available, `io_uring`.
+/// a cluster, regions, snapshots and every group of core commands, with epoll and, if available, `io_uring`.
 ///
 /// # Errors
 /// Returns an error if a server fails to start or sends an unexpected reply.
@@ -33,5 +35,7 @@ pub fn execute(program: &Program, directory: &Path) -> Outcome {
     eprintln!("training: a primary and its replicas");
     production::train(&context(PRODUCTION_MS))?;
     eprintln!("training: all command groups");
-    broad::train(&context(BROAD_MS))
+    broad::train(&context(BROAD_MS))?;
+    eprintln!("training: active-active regions");
+    broad::train_regions(&context(REGIONS_MS))
 }
