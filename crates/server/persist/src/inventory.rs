@@ -259,6 +259,9 @@ mod tests {
         put("appendonlydir/appendonly.aof.manifest", b"");
         check(Origin::Unknown, "the append-only file was put there too");
         note(&settings, &disk, None).unwrap();
+        // The manifest is the newest file that this inventory lists.
+        let manifest = Path::new("/d/appendonlydir/appendonly.aof.manifest");
+        let before_copy = Some(disk.metadata(manifest).unwrap().written);
         put("dump.rdb", b"REDIS0010 new");
         check(IN_PLACE, "next to the AOF listed in the inventory");
         put("redoubt.dump.rdb.note", &memory.bytes(&path(&settings)).unwrap());
@@ -266,8 +269,7 @@ mod tests {
         put("dump.rdb", b"REDIS0010 old");
         check(Origin::Server, "a copy of the directory that was taken during the save");
         put("dump.rdb", b"REDIS0010 other");
-        let found = origin(&settings, &disk).unwrap();
-        assert!(matches!(found, Origin::External { before_copy: Some(_) }), "{found:?}");
+        check(Origin::External { before_copy }, "other bytes in a copy of the directory");
     }
 
     /// The packaged binary of 0.4.0 recorded no creation times either.

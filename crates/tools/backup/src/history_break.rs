@@ -85,7 +85,8 @@ impl Break {
 fn keys_of_retained_slots(store: &Store, keys: u64, time: Millis) -> io::Result<u64> {
     let maps = maps::read(&store.root())?;
     let earlier = maps.iter().rfind(|map| map.time <= time);
-    let [before, now] = [earlier, maps.last()].map(|map| map?.line(store.directory()));
+    let directory = store.path("");
+    let [before, now] = [earlier, maps.last()].map(|map| map?.line(&directory));
     let (Some(before), Some(now)) = (before, now) else { return Ok(keys) };
     let retained = before.slots.iter().filter(|slot| now.slots.contains(*slot)).count();
     let share = keys.saturating_mul(retained as u64).checked_div(before.slots.len() as u64);

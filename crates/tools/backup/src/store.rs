@@ -199,11 +199,6 @@ impl Store {
         Store { prefix: String::new(), ..self.clone() }
     }
 
-    /// The name of this directory relative to the root of the store.
-    pub(crate) fn directory(&self) -> &str {
-        &self.prefix
-    }
-
     /// The name of an object relative to the root of the store, as messages show it.
     pub(crate) fn path(&self, name: &str) -> String {
         naming::path(&self.prefix, name)

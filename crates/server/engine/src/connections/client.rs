@@ -90,6 +90,8 @@ pub struct ClientInfo {
     /// Creation time on the monotonic clock.
     pub created: Millis,
     last_interaction: AtomicU64,
+    /// The [`activity_period`] of the last input. Unlike `last_interaction`, it does not change with output.
+    input_period: AtomicU64,
     db: AtomicU32,
     channels: AtomicU32,
     patterns: AtomicU32,
@@ -159,6 +161,7 @@ impl ClientInfo {
             route: Mutex::new(Rank::ClientRoute, origin.loop_index),
             created: now,
             last_interaction: AtomicU64::new(now.0),
+            input_period: AtomicU64::new(activity_period(now)),
             db: AtomicU32::new(0),
             channels: AtomicU32::new(0),
             patterns: AtomicU32::new(0),
@@ -268,7 +271,7 @@ impl ClientInfo {
                 is_blocked: self.blocked.load(Ordering::Relaxed),
                 is_subscriber: self.subscribes(),
                 watched_keys: self.watching.load(Ordering::Relaxed),
-                active_in: Some(activity_period(self.last_interaction())),
+                active_in: Some(self.input_period.load(Ordering::Relaxed)),
             };
             self.totals.replace(std::mem::replace(old, new), new);
         }
@@ -504,11 +507,7 @@ impl ClientInfo {
     /// Restarts the idle time.
     #[inline]
     pub fn touch(&self, now: Millis) {
-        let before = self.last_interaction();
         self.last_interaction.store(now.0, Ordering::Relaxed);
-        if activity_period(before) != activity_period(now) {
-            self.update_totals();
-        }
     }
 
     /// Counts received bytes, and restarts the idle time.
@@ -517,6 +516,11 @@ impl ClientInfo {
         self.total_in.fetch_add(bytes as u64, Ordering::Relaxed);
         self.reads.add(1);
         self.touch(now);
+        let period = activity_period(now);
+        if self.input_period.load(Ordering::Relaxed) != period {
+            self.input_period.store(period, Ordering::Relaxed);
+            self.update_totals();
+        }
     }
 
     /// Counts sent bytes.

@@ -156,8 +156,9 @@ pub struct Mailbox {
     is_awake: AtomicBool,
     /// The event loop has no connections. The fences in `set_vacant` and `Loops::wake` order the `Relaxed` accesses.
     is_vacant: AtomicBool,
-    /// The number of the event loop's connections, for `INFO`.
-    clients: AtomicUsize,
+    /// The number of connections, including those on their way to the event loop. It only guides the choice of an event
+    /// loop for a new connection, and is reported in `INFO`, so `Relaxed` suffices.
+    pub connections: AtomicUsize,
     wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -185,7 +186,7 @@ impl Mailbox {
             notified: AtomicBool::new(false),
             is_awake: AtomicBool::new(false),
             is_vacant: AtomicBool::new(false),
-            clients: AtomicUsize::new(0),
+            connections: AtomicUsize::new(0),
             wake,
         }
     }
@@ -255,16 +256,6 @@ impl Mailbox {
 
     pub(super) fn is_vacant(&self) -> bool {
         self.is_vacant.load(Ordering::Relaxed)
-    }
-
-    /// Records the number of the event loop's connections.
-    pub fn set_clients(&self, count: usize) {
-        self.clients.store(count, Ordering::Relaxed);
-    }
-
-    /// Returns that number.
-    pub fn clients(&self) -> usize {
-        self.clients.load(Ordering::Relaxed)
     }
 
     /// Returns the total number of messages sent, which is the sequence number of the next one.

@@ -145,14 +145,15 @@ impl LoopState<'_> {
     /// Returns the active event loop with the fewest connections, breaking ties round-robin.
     fn choose_home(&mut self) -> usize {
         let loops = self.active_loops();
-        let load = |home: usize| self.home.handles[home].connections.load(Ordering::Relaxed);
+        let load =
+            |home: usize| self.home.handles[home].mailbox.connections.load(Ordering::Relaxed);
         let chosen = (0..loops)
             .map(|step| (self.next_home + step) % loops)
             .min_by_key(|&home| load(home))
             .unwrap_or(0);
         self.next_home = (chosen + 1) % loops;
         // The connection counts at once, so that a burst is spread out before any event loop has adopted its share.
-        self.home.handles[chosen].connections.fetch_add(1, Ordering::Relaxed);
+        self.home.handles[chosen].mailbox.connections.fetch_add(1, Ordering::Relaxed);
         chosen
     }
 
@@ -193,7 +194,6 @@ impl LoopState<'_> {
             return;
         }
         self.by_id.insert(id, slot);
-        self.home.mailbox.set_clients(self.by_id.len());
         let mut connection = Box::new(Connection::new(socket, Session::new(info)));
         connection.limit_socket(self.node.socket_bytes_max());
         if is_endpoint {
@@ -258,7 +258,7 @@ impl LoopState<'_> {
     }
 
     pub(super) fn forget_connection(&self) {
-        self.home.handle().connections.fetch_sub(1, Ordering::Relaxed);
+        self.home.handle().mailbox.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -192,7 +192,6 @@ impl LoopState<'_> {
             forwarder.remove_client(slot, state);
         }
         self.by_id.remove(&connection.session.info.id);
-        self.home.mailbox.set_clients(self.by_id.len());
         self.waits.forget(slot, connection.recheck_at);
         self.ready.retain(|&ready| ready != slot);
         self.dirty.retain(|&dirty| dirty != slot);

@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use transport::Socket;
 
 /// A handle through which other threads control an event loop.
@@ -20,12 +20,10 @@ pub struct LoopHandle {
     pub(super) inbox: Mutex<Vec<NewConnection>>,
     /// Connections from other event loops.
     pub(super) arrivals: Mutex<Vec<Connection>>,
-    pub(super) wake: OwnedFd,
+    pub(super) wake: Arc<OwnedFd>,
     /// Set with `Release` by [`LoopHandle::stop`], before its wake-up, and loaded with `Acquire` before each iteration.
     pub(super) stopping: AtomicBool,
-    /// The number of connections, including those on their way to the event loop. It only guides the choice of an event
-    /// loop for a new connection, so `Relaxed` suffices.
-    pub(super) connections: AtomicUsize,
+    pub(super) mailbox: Arc<Mailbox>,
     pub(super) listening: Mutex<ListenerUpdate>,
 }
 
@@ -55,10 +53,15 @@ impl NewConnection {
     }
 }
 
+/// Makes the eventfd `wake` readable.
+fn notify(wake: &OwnedFd) {
+    // A full counter means that the loop is awake already.
+    let _ = rustix::io::write(wake, &1u64.to_ne_bytes());
+}
+
 impl LoopHandle {
     pub(super) fn wake(&self) {
-        // A full counter means that the loop is awake already.
-        let _ = rustix::io::write(&self.wake, &1u64.to_ne_bytes());
+        notify(&self.wake);
     }
 
     /// Passes a connection to the event loop.
@@ -76,7 +79,7 @@ impl LoopHandle {
         let (local, remote) = UnixStream::pair()?;
         remote.set_nonblocking(true)?;
         let socket = Socket::from(OwnedFd::from(remote));
-        self.connections.fetch_add(1, Ordering::Relaxed);
+        self.mailbox.connections.fetch_add(1, Ordering::Relaxed);
         self.give(NewConnection::new(socket, true, true));
         Ok(OwnedFd::from(local).into())
     }
@@ -130,22 +133,17 @@ pub fn make_loops(count: usize, listeners: Listeners) -> io::Result<Loops> {
     let mut listeners = Some(listeners);
     for _ in 0..count {
         let wanted = listeners.take().unwrap_or_default();
+        let wake = Arc::new(eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?);
         handles.push(Arc::new(LoopHandle {
             inbox: Mutex::new(Rank::Mailbox, Vec::new()),
             arrivals: Mutex::new(Rank::Mailbox, Vec::new()),
-            wake: eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?,
+            wake: Arc::clone(&wake),
             stopping: AtomicBool::new(false),
-            connections: AtomicUsize::new(0),
+            mailbox: Arc::new(Mailbox::new(Box::new(move || notify(&wake)))),
             listening: Mutex::new(Rank::Mailbox, ListenerUpdate { wanted, has_changed: true }),
         }));
     }
-    let mailboxes: Vec<_> = handles
-        .iter()
-        .map(|handle| {
-            let handle = Arc::clone(handle);
-            Arc::new(Mailbox::new(Box::new(move || handle.wake())))
-        })
-        .collect();
+    let mailboxes: Vec<_> = handles.iter().map(|handle| Arc::clone(&handle.mailbox)).collect();
     // This number reflects the CPU affinity and the quota of the cgroup.
     let cpus = std::thread::available_parallelism().map_or(count, usize::from);
     let balancer = Arc::new(Mutex::new(Rank::Leaf, Balancer::new(count, cpus)));

@@ -170,7 +170,7 @@ impl Shared {
     }
 
     fn forget(&self, handshake: &Handshake) {
-        self.homes[handshake.home].connections.fetch_sub(1, Ordering::Relaxed);
+        self.homes[handshake.home].mailbox.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
     fn fail(&self, handshake: &Handshake, reason: &str) {
@@ -218,7 +218,7 @@ mod tests {
         let socket = Acceptor::new(&rules).unwrap().accept(OwnedFd::from(local).into()).unwrap();
         let homes = make_loops(1, Listeners::default()).unwrap().handles;
         let mut handshakes = HandshakePool::start(&homes).unwrap();
-        homes[0].connections.store(1, Ordering::Relaxed);
+        homes[0].mailbox.connections.store(1, Ordering::Relaxed);
         handshakes.start_handshake(socket, 0, Millis(5));
         (Arc::clone(&homes[0]), handshakes, remote)
     }
@@ -237,16 +237,16 @@ mod tests {
             accepted.socket.read(&mut input).unwrap();
         }
         assert_eq!(input, b"PING\r\n");
-        assert_eq!((handshakes.count(), home.connections.load(Ordering::Relaxed)), (0, 1));
+        assert_eq!((handshakes.count(), home.mailbox.connections.load(Ordering::Relaxed)), (0, 1));
     }
 
     #[test]
     fn idle_handshake_times_out() {
         let (home, handshakes, mut remote) = pending_handshake();
         handshakes.abort_timed_out(Millis(5 + HANDSHAKE_TIMEOUT_MS));
-        assert_eq!((handshakes.count(), home.connections.load(Ordering::Relaxed)), (1, 1));
+        assert_eq!((handshakes.count(), home.mailbox.connections.load(Ordering::Relaxed)), (1, 1));
         handshakes.abort_timed_out(Millis(6 + HANDSHAKE_TIMEOUT_MS));
-        assert_eq!((handshakes.count(), home.connections.load(Ordering::Relaxed)), (0, 0));
+        assert_eq!((handshakes.count(), home.mailbox.connections.load(Ordering::Relaxed)), (0, 0));
         assert_eq!(remote.read(&mut [0]).unwrap(), 0);
     }
 }

@@ -133,7 +133,7 @@ impl LoopState<'_> {
         let mut transfer = |index: usize| {
             if let Some(connection) = connection.take() {
                 let handle = &self.home.handles[index];
-                handle.connections.fetch_add(1, Ordering::Relaxed);
+                handle.mailbox.connections.fetch_add(1, Ordering::Relaxed);
                 handle.arrivals.lock().push(connection);
                 handle.wake();
             }
@@ -157,7 +157,6 @@ impl LoopState<'_> {
                 self.dirty.push(slot);
             }
             self.by_id.insert(connection.session.info.id, slot);
-            self.home.mailbox.set_clients(self.by_id.len());
             self.slots[slot] = Some(Box::new(connection));
             self.register(slot);
         }

@@ -415,7 +415,8 @@ mod tests {
                 let origin = || inventory::origin(&settings, node.persistence().disk()).unwrap();
                 assert_eq!(origin(), inventory::Origin::Server, "call {call}");
                 memory.put(Path::new("/d/dump.rdb"), b"a backup");
-                assert!(matches!(origin(), inventory::Origin::External { .. }), "call {call}");
+                let in_place = inventory::Origin::External { before_copy: None };
+                assert_eq!(origin(), in_place, "call {call}");
                 save().unwrap();
             }
         }

@@ -73,12 +73,9 @@ impl Usage {
 }
 
 /// Counts the threads beyond the first of each kind. Some kinds start only when first needed, which can be in any round.
-///
-/// Spare threads do not count. An event loop starts another whenever it stalls, as it does on a busy host, up to a limit.
 fn repeated_threads(id: u32) -> Outcome<u64> {
     let threads = fs::read_dir(format!("/proc/{id}/task"))?.flatten();
     let names = threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok());
-    let names = names.filter(|name| !name.contains("-spare"));
     let kinds: Vec<_> = names.map(|name| name.replace(char::is_numeric, "")).collect();
     Ok((kinds.len() - BTreeSet::from_iter(&kinds).len()) as u64)
 }

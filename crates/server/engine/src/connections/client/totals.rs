@@ -20,7 +20,7 @@ pub(super) struct Contribution {
     pub(super) is_blocked: bool,
     pub(super) is_subscriber: bool,
     pub(super) watched_keys: u32,
-    /// The [`activity_period`] of the last request or reply.
+    /// The [`activity_period`] of the last input.
     pub(super) active_in: Option<u64>,
 }
 
@@ -37,7 +37,7 @@ pub struct ClientTotals {
     pub watchers: Counter,
     /// The sum of the keys that each connection watches.
     pub watched_keys: Counter,
-    /// The connections that have recently sent or received data.
+    /// The connections that have recently sent a request.
     pub active: RecentActivity,
     /// The largest recent query buffer.
     pub input_peak: RecentPeak,
@@ -77,7 +77,7 @@ pub(super) fn activity_period(time: Millis) -> u64 {
 
 /// The number of connections whose last activity was in each of the latest periods.
 ///
-/// A slot has the number of its period above the [`COUNT_BITS`] of the count. A later period thus replaces
+/// A bucket has the number of its period above the [`COUNT_BITS`] of the count. A later period thus replaces
 /// both at once, and a connection that becomes idle needs no update.
 #[derive(Debug, Default)]
 pub struct RecentActivity([AtomicU64; ACTIVITY_PERIODS]);
@@ -86,23 +86,28 @@ impl RecentActivity {
     /// Returns the number of connections that are active at the monotonic time `now`.
     pub fn count(&self, now: Millis) -> u64 {
         let oldest = activity_period(now).saturating_sub(ACTIVITY_PERIODS as u64 - 1);
-        let slots = self.0.iter().map(|slot| slot.load(Ordering::Relaxed));
-        slots.filter(|slot| slot >> COUNT_BITS >= oldest).map(|slot| slot % (1 << COUNT_BITS)).sum()
+        let buckets = self.0.iter().map(|bucket| bucket.load(Ordering::Relaxed));
+        buckets
+            .filter(|bucket| bucket >> COUNT_BITS >= oldest)
+            .map(|bucket| bucket % (1 << COUNT_BITS))
+            .sum()
     }
 
     fn enter(&self, period: u64) {
         let empty = period << COUNT_BITS;
         // A thread with an outdated time must not count in a later period.
-        self.update(period, |slot| (slot >> COUNT_BITS <= period).then(|| slot.max(empty) + 1));
+        self.update(period, |bucket| {
+            (bucket >> COUNT_BITS <= period).then(|| bucket.max(empty) + 1)
+        });
     }
 
     fn leave(&self, period: u64) {
-        self.update(period, |slot| (slot >> COUNT_BITS == period).then(|| slot - 1));
+        self.update(period, |bucket| (bucket >> COUNT_BITS == period).then(|| bucket - 1));
     }
 
     fn update(&self, period: u64, change: impl FnMut(u64) -> Option<u64>) {
-        let slot = &self.0[usize::try_from(period % ACTIVITY_PERIODS as u64).unwrap_or_default()];
-        let _is_outdated = slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
+        let bucket = &self.0[usize::try_from(period % ACTIVITY_PERIODS as u64).unwrap_or_default()];
+        let _is_outdated = bucket.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
     }
 }
 
@@ -162,16 +167,18 @@ mod tests {
         let at = |periods: u64| Millis(start + periods * ACTIVITY_PERIOD_MS);
         let count = |now: Millis| clients.totals().active.count(now);
         assert_eq!([count(one.created), count(at(4))], [2, 0]);
-        one.touch(at(10));
-        one.touch(at(11));
-        other.touch(at(10));
+        one.record_received(1, at(10));
+        one.record_received(1, at(11));
+        other.record_received(1, at(10));
+        // Output, such as a message for a subscriber, does not count.
+        other.touch(at(11));
         assert_eq!([11, 13, 14, 15].map(at).map(count), [2, 2, 1, 0]);
         // This period replaces the one in which `other` was counted.
-        one.touch(at(14));
+        one.record_received(1, at(14));
         clients.remove(other.id);
         assert_eq!(count(at(14)), 1);
         clients.remove(one.id);
-        one.touch(at(15));
+        one.record_received(1, at(15));
         assert_eq!(count(at(15)), 0);
     }
 
