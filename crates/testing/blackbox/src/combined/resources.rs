@@ -13,6 +13,8 @@ use std::time::Duration;
 /// How often a process is sampled. The minimum counts, because periodic tasks hold descriptors and threads briefly.
 const SAMPLES: usize = 3;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(30);
+/// The number of spare threads that one event loop may have.
+const SPARE_THREADS_MAX: usize = 3;
 /// Each resource, with the growth that is tolerated: in percent, and as an absolute amount.
 const RESOURCES: [(&str, u64, u64); 4] = [
     ("KB of memory", 15, 0),
@@ -64,7 +66,7 @@ impl Usage {
         // `du` fails if a file is deleted meanwhile, but still prints the total.
         let files = run::command("du", &["-sk", "--exclude=*.log"]).arg(directory).output()?;
         let disk = first_number(&String::from_utf8(files.stdout)?)? + tier_bytes / 1024;
-        Ok(Usage([memory, count as u64, repeated_threads(id)?, disk]))
+        Ok(Usage([memory, count as u64, repeated_threads(&thread_names(id)?)?, disk]))
     }
 
     fn combined(self, other: Usage, combine: fn(u64, u64) -> u64) -> Usage {
@@ -72,11 +74,24 @@ impl Usage {
     }
 }
 
-/// Counts the threads beyond the first of each kind. Some kinds start only when first needed, which can be in any round.
-fn repeated_threads(id: u32) -> Outcome<u64> {
+fn thread_names(id: u32) -> Outcome<Vec<String>> {
     let threads = fs::read_dir(format!("/proc/{id}/task"))?.flatten();
     let names = threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok());
-    let kinds: Vec<_> = names.map(|name| name.replace(char::is_numeric, "")).collect();
+    Ok(names.map(|name| name.trim_end().to_owned()).collect())
+}
+
+/// Counts the threads beyond the first of each kind. Some kinds start only when first needed, which can be in any round.
+///
+/// An event loop adds a spare thread after a stall, which on a busy host can also be in any round. Those threads
+/// therefore need not level off, but must stay within their limit.
+fn repeated_threads(names: &[String]) -> Outcome<u64> {
+    let (spares, others): (Vec<_>, Vec<_>) =
+        names.iter().partition(|name| name.ends_with("-spare"));
+    for name in &spares {
+        let count = spares.iter().filter(|other| *other == name).count();
+        ensure(count <= SPARE_THREADS_MAX, || format!("a server has {count} threads {name}"))?;
+    }
+    let kinds: Vec<_> = others.iter().map(|name| name.replace(char::is_numeric, "")).collect();
     Ok((kinds.len() - BTreeSet::from_iter(&kinds).len()) as u64)
 }
 
@@ -103,6 +118,16 @@ pub(super) fn check_level(rounds: &[Usage]) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spare_threads_are_limited_for_each_event_loop() {
+        let count = |spares: usize| {
+            let mut names = vec!["loop-0", "loop-1", "loop-1-spare", "aof"];
+            names.extend(["loop-0-spare"].repeat(spares));
+            repeated_threads(&names.into_iter().map(str::to_owned).collect::<Vec<_>>()).ok()
+        };
+        assert_eq!([1, 3, 4].map(count), [Some(1), Some(1), None]);
+    }
 
     #[test]
     fn a_leak_of_one_thread_per_round_is_found_and_a_peak_is_not() {
