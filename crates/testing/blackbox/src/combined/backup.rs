@@ -9,6 +9,7 @@ use harness::failure::{During, Outcome, ensure};
 use harness::http;
 use harness::process::Process;
 use harness::wait::retry;
+use std::fs;
 
 /// A running `redoubt backup run`.
 pub(super) struct Backup {
@@ -35,26 +36,18 @@ impl Backup {
 
     /// Restores the latest state into a new server, which must then equal the system.
     pub(super) fn restore(&self, system: &System, workload: &Workload) -> Outcome {
-        let options = Options {
-            mode: Mode::SeparateSentinels(Vec::new()),
-            shards: vec![vec![0]],
-            passwords: Some((PASSWORD.to_owned(), PASSWORD.to_owned())),
-            certificates: system.combination.has(Feature::Tls).then(|| system.directory.clone()),
-            ..Options::default()
-        };
-        let target =
-            Deployment::start(&system.program, &system.directory.join("restored"), &options)?;
-        let topology = &target.topology;
-        let port = target.port;
-        let expected = retry("a backup of a state that no longer changes", || {
+        // Servers evict keys for a while after the last write, and the backup follows them. Only that is retried: the
+        // inner outcome is the restore's own.
+        let (target, expected) = retry("a restore of a state that no longer changes", || {
             let before = checks::digests(&system.regions[0])?;
             system.run_tool(&arguments(system, &["sync", "store", &self.source]))?;
-            ensure(checks::digests(&system.regions[0])? == before, || {
-                "keys were evicted".to_owned()
-            })?;
-            Ok(before)
-        })?;
-        system.run_tool(&arguments(system, &["restore", "store", &format!("127.0.0.1:{port}")]))?;
+            let restored = restore_into_new_server(system);
+            let is_settled = restored.is_err() || checks::digests(&system.regions[0])? == before;
+            ensure(is_settled, || "keys were evicted".to_owned())?;
+            Ok(restored.map(|target| (target, before)))
+        })??;
+        let topology = &target.topology;
+        let port = target.port;
         checks::compare(&expected, &checks::digests_of(topology, port)?)
             .during(|| "the restored server differs".to_owned())?;
         if system.combination.has(Feature::Search) {
@@ -62,6 +55,24 @@ impl Backup {
         }
         checks::acknowledged_writes(topology, &[port], workload)
     }
+}
+
+fn restore_into_new_server(system: &System) -> Outcome<Deployment> {
+    let options = Options {
+        mode: Mode::SeparateSentinels(Vec::new()),
+        shards: vec![vec![0]],
+        passwords: Some((PASSWORD.to_owned(), PASSWORD.to_owned())),
+        certificates: system.combination.has(Feature::Tls).then(|| system.directory.clone()),
+        ..Options::default()
+    };
+    let directory = system.directory.join("restored");
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
+    }
+    let target = Deployment::start(&system.program, &directory, &options)?;
+    let address = format!("127.0.0.1:{}", target.port);
+    system.run_tool(&arguments(system, &["restore", "store", &address]))?;
+    Ok(target)
 }
 
 /// Returns the arguments of a subcommand of `redoubt backup`.
