@@ -44,7 +44,12 @@ impl Sentinel {
             || self.has_switched_over(id, now)
             || self.is_down_by_exit(id)
             || self.loads_for_too_long(id, now);
-        if down == instance.down_since.is_some() {
+        let was_down = instance.down_since.is_some();
+        if down && instance.is_primary() {
+            let group = instance.group.clone();
+            self.discover_unlisted_replicas(&group, now);
+        }
+        if down == was_down {
             return;
         }
         let instance = self.at_mut(id);

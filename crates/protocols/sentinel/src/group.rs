@@ -117,6 +117,8 @@ pub(crate) struct Group {
     pub(crate) deferred_until: Millis,
     /// The time until which this sentinel starts a failover only if it has a replica to promote.
     pub(crate) needs_replica_until: Millis,
+    /// The time until which this sentinel asks the others for replicas, although it knows some.
+    pub(crate) learns_replicas_until: Millis,
     /// The delay that was last logged.
     pub(crate) delay_logged: Option<Millis>,
     /// The randomized start time of this sentinel's election, which keeps candidates apart.
@@ -146,6 +148,7 @@ impl Group {
             not_before: Millis(0),
             deferred_until: Millis(0),
             needs_replica_until: Millis(0),
+            learns_replicas_until: Millis(0),
             delay_logged: None,
             start_at: None,
             lost_elections: 0,

@@ -48,6 +48,7 @@ pub use docs::markdown;
 pub use hello::{HELLO_CHANNEL, Hello};
 pub use lossless::{Election, LIBRARY_NAME};
 pub use machine::{Options, Sentinel};
+pub use replica_discovery::OwnReplica;
 pub use scripts::ScriptEnd;
 pub use settings::{GroupSettings, Periods, Settings};
 pub use switchover::SwitchoverStatus;

@@ -16,6 +16,7 @@ use crate::group::{Group, MEMBERS_MAX, Reboot};
 use crate::instance::Lease;
 use crate::instance::{Instance, InstanceId, Kind, ReplicaState, SentinelState};
 use crate::names::Names;
+use crate::replica_discovery::OwnReplica;
 use crate::scripts::Job;
 use crate::settings::{Periods, Settings};
 use base::random::Random;
@@ -83,6 +84,7 @@ pub struct Sentinel {
     pub(crate) lossless_group: Option<String>,
     /// Whether that server knows the primary of its group.
     pub(crate) knows_elected: bool,
+    pub(crate) own_replica: Option<OwnReplica>,
 }
 
 impl Sentinel {
@@ -118,6 +120,7 @@ impl Sentinel {
             persisted_epoch: 0,
             lossless_group: None,
             knows_elected: false,
+            own_replica: None,
         };
         for group in config.groups.into_values() {
             sentinel.add_group(group, now);

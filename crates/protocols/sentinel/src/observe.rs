@@ -89,6 +89,9 @@ impl Sentinel {
         }
         self.event(Level::Notice, "+reboot", id);
         self.abort_promotion(id, now);
+        if primary {
+            self.discover_unlisted_replicas(&group, now);
+        }
         if primary && let Some(group) = self.groups.get_mut(&group) {
             group.reboot = Some(Reboot::Checking(now));
             let replicas: Vec<InstanceId> = group.replicas.values().copied().collect();

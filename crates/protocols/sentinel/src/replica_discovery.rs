@@ -1,25 +1,86 @@
-//! Discovers replicas through the other sentinels, if the primary cannot list them.
+//! Discovers replicas through embedded sentinels and the other sentinels, if the primary cannot list them.
+//!
+//! A primary can fail after its first replicas have synced, but before a sentinel has polled it. Without a failover, they
+//! would copy its dataset if it returns empty. Each embedded sentinel therefore adds its own server, and learns the others.
+//! It does that only as a last resort, because behind NAT, the primary lists the server under a better address.
 //!
 //! A sentinel that has lost its disk together with the primary knows no replica, and the replicas refuse to sync with the
 //! empty primary. Its restart guard would have nothing to compare, and the other sentinels may not reach the quorum alone.
 //!
-//! It asks only while another sentinel sees the primary as down, and accepts only running replicas of that primary, so
+//! It asks only after a sentinel has seen the primary fail, and accepts only running replicas of that primary, so
 //! that the servers that `SENTINEL RESET` has removed stay removed.
 
 use crate::action::Reply;
-use crate::group::Reboot;
+use crate::group::{Group, Reboot};
 use crate::instance::{InstanceId, Purpose};
 use crate::machine::Sentinel;
 use crate::start::replies::{Row, address_of, field, rows};
 use base::host_port::parse_port;
 use base::{HostPort, Millis};
 
+/// How long a sentinel that has found its first replica this way looks for others, before it starts an election.
+const EXCHANGE_TIME: Millis = Millis(500);
+
+/// The server in which a sentinel is embedded, while it is a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnReplica {
+    /// The primary that it replicates from.
+    pub primary: HostPort,
+    /// The host that it announces, if any.
+    pub announced_host: Option<String>,
+    /// The port that it announces.
+    pub port: u16,
+}
+
 impl Sentinel {
-    /// Asks the other sentinels for the replicas of a group, unless this one knows any.
-    pub(crate) fn query_replicas(&mut self, name: &str) {
-        let Some(group) = self.groups.get(name).filter(|group| group.replicas.is_empty()) else {
+    /// Sets the state of the server in which this sentinel is embedded; `None` if it is not a replica.
+    pub fn set_own_replica(&mut self, replica: Option<OwnReplica>) {
+        self.own_replica = replica;
+    }
+
+    /// Looks for replicas that the primary has not listed, now that it has restarted or a sentinel sees it as down.
+    pub(crate) fn discover_unlisted_replicas(&mut self, name: &str, now: Millis) {
+        if let Some(address) = self.unlisted_own_address(name) {
+            self.discover_unlisted(name, &address, now);
+        }
+        let is_learning =
+            |group: &Group| group.replicas.is_empty() || now < group.learns_replicas_until;
+        if self.groups.get(name).is_some_and(is_learning) {
+            self.query_replicas(name);
+        }
+    }
+
+    /// Monitors a replica that the primary has not listed, and compares the two.
+    fn discover_unlisted(&mut self, name: &str, address: &HostPort, now: Millis) {
+        let known = self.replicas_of(name).len();
+        self.discover_replica(name, address, now);
+        let Some(group) = self.groups.get_mut(name).filter(|group| group.replicas.len() > known)
+        else {
             return;
         };
+        group.reboot.get_or_insert(Reboot::Checking(now));
+        if known == 0 {
+            // Another sentinel may be about to find a replica with more data.
+            group.learns_replicas_until = now + EXCHANGE_TIME;
+            group.not_before = group.not_before.max(group.learns_replicas_until);
+        }
+    }
+
+    /// Returns the address of this sentinel's server, if it is a replica in the group and no replica is known.
+    fn unlisted_own_address(&self, name: &str) -> Option<HostPort> {
+        let own = self.own_replica.as_ref()?;
+        let group = self.groups.get(name).filter(|group| group.replicas.is_empty())?;
+        let primary = self.at(group.primary);
+        // A primary that has never replied is probably still starting, and its replicas have no data yet.
+        let has_failed = primary.run_id.is_some() && !self.is_lossless(name);
+        let host = own.announced_host.as_ref().unwrap_or(&primary.command.local_host);
+        (has_failed && !host.is_empty() && self.is_same(&own.primary, &primary.address))
+            .then(|| HostPort::new(host.clone(), own.port))
+    }
+
+    /// Asks the other sentinels for the replicas of a group.
+    fn query_replicas(&mut self, name: &str) {
+        let Some(group) = self.groups.get(name) else { return };
         let is_idle =
             |&id: &InstanceId| !self.at(id).command.pending.contains(&Purpose::QueryReplicas);
         let peers: Vec<InstanceId> = group.sentinels.values().copied().filter(is_idle).collect();
@@ -36,18 +97,13 @@ impl Sentinel {
     pub(crate) fn replicas_reply_arrived(&mut self, id: InstanceId, reply: &Reply, now: Millis) {
         let name = self.at(id).group.clone();
         let Some(group) = self.groups.get(&name) else { return };
-        let known = group.replicas.len();
         let primary = &self.at(group.primary).address;
         let mut listed = rows(reply).unwrap_or_default();
         listed.retain(|row| {
             followed_by(row).is_some_and(|followed| self.is_same(&followed, primary))
         });
         for address in listed.iter().filter_map(address_of) {
-            self.discover_replica(&name, &address, now);
-        }
-        if let Some(group) = self.groups.get_mut(&name).filter(|group| group.replicas.len() > known)
-        {
-            group.reboot.get_or_insert(Reboot::Checking(now));
+            self.discover_unlisted(&name, &address, now);
         }
     }
 }

@@ -72,7 +72,7 @@ impl Sentinel {
         let Some((name, group)) = group else { return Ok(down_reply(false, None, 0)) };
         let name = name.clone();
         let primary = group.primary;
-        self.query_replicas(&name);
+        self.discover_unlisted_replicas(&name, self.last_tick);
         let down = self.at(primary).down_since.is_some();
         let (leader, leader_epoch) = match RunId::parse(&args[3]) {
             Some(candidate) => vote(self, &name, epoch, candidate),

@@ -1,10 +1,11 @@
 //! Tests recovery after a power failure or restart: which replica has the data, and which ones a failover waits for.
 
-use super::converged;
 use super::net::{Net, first_text, lines};
+use super::{CONVERGE_MS, converged};
+use crate::OwnReplica;
 use crate::choose::RETURN_MAX_MS;
 use crate::guard::UNREPLICATED_MAX_SECONDS;
-use base::{Millis, RunId};
+use base::{HostPort, Millis, RunId};
 use lineage::promotion::ABSENCE_MAX;
 
 /// Returns a group after a power failure that the primary's host did not survive. The primary is on port 1, the
@@ -405,6 +406,49 @@ fn sentinel_that_lost_its_disk_with_the_primary_learns_the_running_replicas() {
     // The replica refuses the full sync for 10 s.
     assert!(net.run_until(8_000, |net| net.primary_seen_by(1) == 2));
     assert!(!net.has(0, "+slave slave 127.0.0.1:3"));
+}
+
+/// Returns a group with embedded sentinels, whose primary has listed none of its replicas. The last has the most data.
+fn with_unlisted_replicas(seed: u64) -> Net {
+    let mut net = Net::new(seed, 3, 2, "sentinel down-after-milliseconds g 1000");
+    for (index, port) in [(1, 2), (2, 3)] {
+        net.servers.get_mut(&port).unwrap().refuses_sync = true;
+        let primary = HostPort::new("127.0.0.1", 1);
+        let own = OwnReplica { primary, announced_host: None, port };
+        net.nodes[index].machine.set_own_replica(Some(own));
+    }
+    net.run(CONVERGE_MS);
+    assert_eq!(net.count("+slave "), 0);
+    net.servers.get_mut(&3).unwrap().offset += 100;
+    net
+}
+
+#[test]
+fn primary_that_fails_before_it_has_listed_a_replica_is_replaced_by_the_newest() {
+    for seed in 0..20 {
+        let mut net = with_unlisted_replicas(seed);
+        net.kill(1);
+        net.kill_sentinel(0);
+        assert!(net.run_until(8_000, |net| net.primary_seen_by(1) != 1), "seed {seed}");
+        assert_eq!(net.primary_seen_by(1), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn primary_that_restarts_empty_before_it_has_listed_a_replica_is_replaced() {
+    for seed in 0..100 {
+        let mut net = with_unlisted_replicas(seed);
+        net.kill(1);
+        net.restart(1);
+        let replid = RunId::generate(&mut net.random);
+        let empty = net.servers.get_mut(&1).unwrap();
+        empty.replid = replid;
+        empty.offset = 0;
+        empty.keys = 0;
+        // The replicas refuse the full sync for 10 s.
+        assert!(net.run_until(8_000, |net| net.primary_seen_by(1) != 1), "seed {seed}");
+        assert_eq!(net.primary_seen_by(1), 3, "seed {seed}");
+    }
 }
 
 #[test]

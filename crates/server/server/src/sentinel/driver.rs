@@ -15,10 +15,12 @@ use super::state::StateFile;
 use super::users::Accounts;
 use super::{Exit, Options, Signal, StartError, SwitchoverRequest, encode};
 use ::sentinel::{
-    Action, ClientId, Config, Event, Level, LinkId, Reply, Sentinel, State, SwitchoverStatus,
+    Action, ClientId, Config, Event, Level, LinkId, OwnReplica, Reply, Sentinel, State,
+    SwitchoverStatus,
 };
 use base::random::Random;
-use base::{Millis, clock};
+use base::{HostPort, Millis, clock};
+use conf::Settings;
 use engine::role::pause::Extent;
 use net::Listener;
 use net::peer::{Lookup, PeerLink};
@@ -240,6 +242,8 @@ impl Driver {
         if self.machine.poll_timeout().is_some_and(|at| now >= at) {
             self.stats.sample(now);
             self.poll_scripts();
+            let server = self.options.users.server.as_ref();
+            self.machine.set_own_replica(server.and_then(|server| own_replica(&server.settings)));
             self.machine.handle_timeout(now);
         }
         if let Some(fence) = &self.options.fence {
@@ -401,4 +405,15 @@ fn log(level: Level, text: &str) {
         Level::Verbose => tracing::debug!("{text}"),
         Level::Debug => tracing::trace!("{text}"),
     }
+}
+
+/// Describes the server with these settings, if it is a replica.
+fn own_replica(settings: &Settings) -> Option<OwnReplica> {
+    let primary = settings.replicaof.get()?;
+    let announced = u16::try_from(settings.replica_announce_port.get()).ok();
+    Some(OwnReplica {
+        primary: HostPort::clone(&primary),
+        announced_host: Some(settings.replica_announce_ip.string()).filter(|host| !host.is_empty()),
+        port: announced.filter(|port| *port > 0).unwrap_or_else(|| settings.group_port()),
+    })
 }
