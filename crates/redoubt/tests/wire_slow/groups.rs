@@ -1,6 +1,6 @@
 //! Groups with embedded sentinels whose primary is paused, restarted or stopped.
 
-use crate::support::groups::{detect_failures, group, is_primary};
+use crate::support::groups::{detect_failures, group, is_primary, query_sentinel};
 use crate::support::server::{Client, Server, ask, request, wait_until};
 use resp::value::Value;
 use std::net::TcpStream;
@@ -30,6 +30,25 @@ fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offse
     wait_until(|| is_primary(&replica), || "no failover".to_owned());
     wait_until(|| !is_primary(&old), || "the old primary is not demoted".to_owned());
     assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
+}
+
+#[test]
+fn a_primary_that_dies_before_the_sentinel_polls_it_again_is_replaced() {
+    let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let port = primary.port;
+    let replica = Server::start(&["--sentinel-port", &ports::free(1).unwrap().to_string()]);
+    assert_eq!(query_sentinel(&replica, &format!("sentinel monitor g 127.0.0.1 {port} 1")), "OK");
+    let mut client = primary.connect();
+    // The next poll comes 1 s after the first. The rest of the test normally takes far less.
+    let is_polled = || ask(&mut client, "info commandstats").contains("cmdstat_publish");
+    wait_until(is_polled, || "the sentinel does not reach the primary".to_owned());
+    assert_eq!(ask(&mut replica.connect(), &format!("replicaof 127.0.0.1 {port}")), "OK");
+    assert_eq!(ask(&mut client, "set confirmed 1"), "OK");
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+    primary.kill();
+    detect_failures(&replica);
+    wait_until(|| is_primary(&replica), || "no failover".to_owned());
+    assert_eq!(ask(&mut replica.connect(), "get confirmed"), "1");
 }
 
 #[test]
