@@ -21,7 +21,9 @@ use base::{HostPort, Millis};
 /// How long a sentinel that has found its first replica this way looks for others, before it starts an election.
 const EXCHANGE_TIME: Millis = Millis(500);
 
-/// The server in which a sentinel is embedded, while it is a replica.
+/// The server in which a sentinel is embedded, while it is a replica that has synced with its primary.
+///
+/// One that has not must stay unknown. As the only candidate, it could replace a primary that returns with the data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnReplica {
     /// The primary that it replicates from.
@@ -33,8 +35,11 @@ pub struct OwnReplica {
 }
 
 impl Sentinel {
-    /// Sets the state of the server in which this sentinel is embedded; `None` if it is not a replica.
+    /// Sets the state of the server in which this sentinel is embedded; `None` if it is not such a replica.
     pub fn set_own_replica(&mut self, replica: Option<OwnReplica>) {
+        if let Some(replica) = &replica {
+            self.learn_name(&replica.primary.host);
+        }
         self.own_replica = replica;
     }
 
@@ -71,11 +76,15 @@ impl Sentinel {
         let own = self.own_replica.as_ref()?;
         let group = self.groups.get(name).filter(|group| group.replicas.is_empty())?;
         let primary = self.at(group.primary);
-        // A primary that has never replied is probably still starting, and its replicas have no data yet.
-        let has_failed = primary.run_id.is_some() && !self.is_lossless(name);
-        let host = own.announced_host.as_ref().unwrap_or(&primary.command.local_host);
-        (has_failed && !host.is_empty() && self.is_same(&own.primary, &primary.address))
-            .then(|| HostPort::new(host.clone(), own.port))
+        if self.is_lossless(name) || !self.is_same(&own.primary, &primary.address) {
+            return None;
+        }
+        // After `SENTINEL RESET`, only the links to other sentinels may have been connected.
+        let links = [primary].into_iter().chain(group.sentinels.values().map(|id| self.at(*id)));
+        let mut local_hosts = links.map(|instance| &instance.command.local_host);
+        let host =
+            own.announced_host.as_ref().or_else(|| local_hosts.find(|host| !host.is_empty()))?;
+        Some(HostPort::new(host.clone(), own.port))
     }
 
     /// Asks the other sentinels for the replicas of a group.

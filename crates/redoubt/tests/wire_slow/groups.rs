@@ -52,6 +52,24 @@ fn a_primary_that_dies_before_the_sentinel_polls_it_again_is_replaced() {
 }
 
 #[test]
+fn a_sentinel_does_not_add_its_server_before_that_has_synced() {
+    let primary = Server::start(&[]);
+    let port = primary.port.to_string();
+    let sentinel = ports::free(1).unwrap().to_string();
+    let wrong_login = ["--masteruser", "typo", "--masterauth", "typo"];
+    let follow = ["--sentinel-port", &sentinel, "--replicaof", "127.0.0.1", &port];
+    let replica = Server::start(&[&follow[..], &wrong_login].concat());
+    assert_eq!(query_sentinel(&replica, &format!("sentinel monitor g 127.0.0.1 {port} 1")), "OK");
+    let mut client = primary.connect();
+    let is_polled = || ask(&mut client, "info commandstats").contains("cmdstat_publish");
+    wait_until(is_polled, || "the sentinel does not reach the primary".to_owned());
+    primary.kill();
+    detect_failures(&replica);
+    replica.wait_for_log("-failover-abort-no-good-slave");
+    assert!(!replica.log().contains("+slave "), "{}", replica.log());
+}
+
+#[test]
 fn a_primary_that_was_not_replaced_serves_the_waiting_clients() {
     let [primary, ..] = group();
     let mut client = primary.connect();

@@ -3,7 +3,7 @@
 
 use super::failover;
 use super::pause::Extent;
-use super::replication::{Link, ReplicaRow};
+use super::replication::{Link, LinkState, ReplicaRow};
 use super::state::{Control, Duty, State};
 use crate::connections::resubscription::Summary;
 use crate::gates::{self, when};
@@ -175,7 +175,11 @@ impl Node {
 
     /// Publishes the status of the link to the primary.
     pub fn publish_link(&self, link: Link) {
+        let is_up = link.state == LinkState::Connected;
         if self.role().replication.set_link(link) {
+            if is_up && let Some(primary) = self.settings().replicaof.get() {
+                self.role().fence().report_sync(&primary);
+            }
             self.derive_gates();
         }
     }

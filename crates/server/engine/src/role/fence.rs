@@ -11,8 +11,8 @@
 //!
 //! In both cases, `WAIT` counts no replica ([`Role::may_be_replaced`]).
 //!
-//! After a switchover, the old primary also reports its successor to the embedded sentinel through the fence, and
-//! a lossless server reports the elected primary.
+//! After a switchover, the old primary also reports its successor to the embedded sentinel through the fence. A
+//! lossless server reports the elected primary, and a replica the one that it has synced with.
 
 use crate::role::Role;
 use crate::role::pause::Extent;
@@ -54,6 +54,8 @@ pub struct Fence {
     switchover: Mutex<Option<(RunId, HostPort)>>,
     /// The state of the election, in lossless mode.
     election: Mutex<Option<Election>>,
+    /// The last primary to which this server's link has been up.
+    synced_with: Mutex<Option<HostPort>>,
     /// The highest epoch that the sentinel has seen.
     sentinel_epoch: AtomicU64,
     waker: Waker,
@@ -71,6 +73,7 @@ impl Default for Fence {
             needs_recheck: AtomicBool::new(false),
             switchover: Mutex::new(Rank::Leaf, None),
             election: Mutex::new(Rank::Leaf, None),
+            synced_with: Mutex::new(Rank::Leaf, None),
             sentinel_epoch: AtomicU64::new(0),
             waker: Waker::default(),
             sentinel_waker: Waker::default(),
@@ -204,6 +207,16 @@ impl Fence {
     /// Takes the pending switchover notification.
     pub fn take_successor(&self) -> Option<(RunId, HostPort)> {
         self.switchover.lock().take()
+    }
+
+    /// Records that this server has completed a sync with `primary`.
+    pub(crate) fn report_sync(&self, primary: &HostPort) {
+        *self.synced_with.lock() = Some(primary.clone());
+    }
+
+    /// Returns whether the last sync of this server was with `primary`.
+    pub fn has_synced_with(&self, primary: &HostPort) -> bool {
+        self.synced_with.lock().as_ref() == Some(primary)
     }
 
     /// Passes the state of a lossless server to its embedded sentinel, if any; `None` in asynchronous mode.

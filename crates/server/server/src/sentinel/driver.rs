@@ -20,7 +20,6 @@ use ::sentinel::{
 };
 use base::random::Random;
 use base::{HostPort, Millis, clock};
-use conf::Settings;
 use engine::role::pause::Extent;
 use net::Listener;
 use net::peer::{Lookup, PeerLink};
@@ -212,6 +211,7 @@ impl Driver {
         }
         let began = clock::monotonic();
         self.machine.check_for_pause(began);
+        self.machine.set_own_replica(own_replica(&self.options));
         for event in events {
             let flags = event.flags;
             match Token::from_data(event.data.u64()) {
@@ -242,8 +242,6 @@ impl Driver {
         if self.machine.poll_timeout().is_some_and(|at| now >= at) {
             self.stats.sample(now);
             self.poll_scripts();
-            let server = self.options.users.server.as_ref();
-            self.machine.set_own_replica(server.and_then(|server| own_replica(&server.settings)));
             self.machine.handle_timeout(now);
         }
         if let Some(fence) = &self.options.fence {
@@ -407,9 +405,11 @@ fn log(level: Level, text: &str) {
     }
 }
 
-/// Describes the server with these settings, if it is a replica.
-fn own_replica(settings: &Settings) -> Option<OwnReplica> {
-    let primary = settings.replicaof.get()?;
+/// Describes the embedding server, if it is a replica that has synced with its primary.
+fn own_replica(options: &Options) -> Option<OwnReplica> {
+    let settings = &options.users.server.as_ref()?.settings;
+    let fence = options.fence.as_ref()?;
+    let primary = settings.replicaof.get().filter(|primary| fence.has_synced_with(primary))?;
     let announced = u16::try_from(settings.replica_announce_port.get()).ok();
     Some(OwnReplica {
         primary: HostPort::clone(&primary),
