@@ -16,7 +16,6 @@ use crate::group::{Group, MEMBERS_MAX, Reboot};
 use crate::instance::Lease;
 use crate::instance::{Instance, InstanceId, Kind, ReplicaState, SentinelState};
 use crate::names::Names;
-use crate::replica_discovery::OwnReplica;
 use crate::scripts::Job;
 use crate::settings::{Periods, Settings};
 use base::random::Random;
@@ -44,6 +43,19 @@ pub struct Options {
     pub can_run: Option<fn(&[u8]) -> bool>,
     /// Whether to ping the other sentinels often enough for [`Sentinel::renew_lease`].
     pub keeps_lease: bool,
+}
+
+/// The server in which a sentinel is embedded, while it is a replica that has synced with its primary.
+///
+/// One that has not must stay unknown. As the only candidate, it could replace a primary that returns with the data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnReplica {
+    /// The primary that it replicates from.
+    pub primary: HostPort,
+    /// The host that it announces, if any.
+    pub announced_host: Option<String>,
+    /// The port that it announces.
+    pub port: u16,
 }
 
 /// A sentinel without I/O.

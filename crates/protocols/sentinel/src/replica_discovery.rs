@@ -13,26 +13,13 @@
 use crate::action::Reply;
 use crate::group::{Group, Reboot};
 use crate::instance::{InstanceId, Purpose};
-use crate::machine::Sentinel;
+use crate::machine::{OwnReplica, Sentinel};
 use crate::start::replies::{Row, address_of, field, rows};
 use base::host_port::parse_port;
 use base::{HostPort, Millis};
 
 /// How long a sentinel that has found its first replica this way looks for others, before it starts an election.
 const EXCHANGE_TIME: Millis = Millis(500);
-
-/// The server in which a sentinel is embedded, while it is a replica that has synced with its primary.
-///
-/// One that has not must stay unknown. As the only candidate, it could replace a primary that returns with the data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnReplica {
-    /// The primary that it replicates from.
-    pub primary: HostPort,
-    /// The host that it announces, if any.
-    pub announced_host: Option<String>,
-    /// The port that it announces.
-    pub port: u16,
-}
 
 impl Sentinel {
     /// Sets the state of the server in which this sentinel is embedded; `None` if it is not such a replica.
