@@ -16,8 +16,16 @@ fn get(client: &mut Client<TcpStream>, key: &str) -> Option<String> {
     }
 }
 
+/// Waits until a new file gets a later time than the present. File times advance in ticks, and lag behind the clock.
+fn wait_for_later_file_times() {
+    let now = SystemTime::now();
+    let created = || tempfile::tempfile().unwrap().metadata().unwrap().modified().unwrap();
+    wait_until(|| created() > now + Duration::from_millis(1), || "file times stand still".into());
+}
+
 /// Copies a file and sets its modification time 2 s into the future.
 fn put(from: &Path, to: &Path) {
+    wait_for_later_file_times();
     fs::copy(from, to).unwrap();
     let later = SystemTime::UNIX_EPOCH
         + Duration::from_millis(base::clock::unix().0)
@@ -102,6 +110,7 @@ fn a_snapshot_does_not_replace_an_append_only_file_that_redis_has_continued() {
         date("redoubt.dump.rdb.note", 100);
         date("appendonlydir/appendonly.aof.1.base.rdb", 100);
         date(increment, 0);
+        wait_for_later_file_times();
         fs::write(dir.path().join("dump.rdb"), snapshot_of_redis(now_s - age_s)).unwrap();
         let server = Server::start_in(dir, &APPEND_ONLY).unwrap();
         let what = format!("{requests:?}, {age_s} s");
