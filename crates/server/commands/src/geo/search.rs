@@ -45,6 +45,12 @@ struct Store<'a> {
     distances: bool,
 }
 
+impl Store<'_> {
+    fn score(self, found: &GeoMatch) -> f64 {
+        if self.distances { found.distance } else { found.score }
+    }
+}
+
 /// The center of a search. `None` if it is a member and the key does not exist.
 type Center = Option<Position>;
 
@@ -89,10 +95,20 @@ pub(super) fn run(cx: &mut Context<'_>, args: &mut Args<'_>, form: SearchCommand
     query.parse(args, form, set)?;
     query.check(args, form)?;
     let found = set.map(|set| query.find(set)).unwrap_or_default();
-    match query.store {
-        Some(store) => store_matches(cx, form, store, &found),
-        None => query.write_reply(cx, &found),
+    let Some(store) = query.store else {
+        query.write_reply(cx, &found);
+        return Ok(());
+    };
+    let members = found.iter().map(|one| (&one.member[..], store.score(one)));
+    if !query.is_repeatable() {
+        store::log_result(cx, store.key, members.clone())?;
     }
+    let event = match form {
+        SearchCommand::Radius { .. } => Event::GeoRadiusStore,
+        SearchCommand::Search { .. } => Event::GeoSearchStore,
+    };
+    store::replace(cx, store.key, members, event);
+    cx.reply.integer(crate::count::count(found.len()));
     Ok(())
 }
 
@@ -251,6 +267,13 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
+    /// Returns whether any replica stores the same result if it repeats the search. The last digit of a distance depends
+    /// on the C library, `COUNT` can choose among members at equal distance, and Redis has no polygons.
+    fn is_repeatable(&self) -> bool {
+        let stores_distances = self.store.is_some_and(|store| store.distances);
+        !stores_distances && self.count.is_none() && self.polygon.is_none()
+    }
+
     /// Returns the members within the shape, in reply order.
     fn find(&self, set: SortedSetRef<'_>) -> Vec<GeoMatch> {
         let search = self.center.flatten().zip(self.shape);
@@ -315,25 +338,6 @@ impl<'a> Query<'a> {
 #[allow(clippy::cast_possible_truncation, reason = "geohash scores fit; casts saturate")]
 fn hash_of(score: f64) -> i64 {
     score as i64
-}
-
-/// Stores the matches, or deletes the destination if there are none.
-fn store_matches(cx: &mut Context<'_>, form: SearchCommand, store: Store<'_>, found: &[GeoMatch]) {
-    let db = cx.keys.db;
-    if found.is_empty() {
-        cx.delete(store.key);
-    } else {
-        let score = |one: &GeoMatch| if store.distances { one.distance } else { one.score };
-        store::put(cx, store.key, found.iter().map(|one| (&one.member[..], score(one))));
-        let event = match form {
-            SearchCommand::Radius { .. } => Event::GeoRadiusStore,
-            SearchCommand::Search { .. } => Event::GeoSearchStore,
-        };
-        cx.effects.changed(db, store.key, event);
-        // Every member counts as a change.
-        found.iter().skip(1).for_each(|_| cx.effects.changed_silently());
-    }
-    cx.reply.integer(crate::count::count(found.len()));
 }
 
 #[cfg(test)]

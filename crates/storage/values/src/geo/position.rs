@@ -175,7 +175,8 @@ impl Position {
         let other = radians(other.latitude);
         let u = ((other - latitude) / 2.0).sin();
         let a = u * u + latitude.cos() * other.cos() * v * v;
-        2.0 * EARTH_RADIUS * a.sqrt().asin()
+        // Near the antipode, rounding can take `a` above 1, and NaN is not a valid score.
+        2.0 * EARTH_RADIUS * a.min(1.0).sqrt().asin()
     }
 
     /// Returns the geohash string, using the standard latitude range.

@@ -52,9 +52,7 @@ impl Search {
                     return None;
                 }
                 let distance = self.center.distance(position);
-                // With this comparison, a NaN distance counts as within the shape.
-                let is_beyond = distance > radius * self.unit;
-                (!is_beyond).then_some(distance)
+                (distance <= radius * self.unit).then_some(distance)
             }
             Shape::Box { width, height } => {
                 let parallel = Position { latitude: position.latitude, ..self.center };

@@ -153,6 +153,37 @@ fn results_are_stored() {
     server.check_log("georadius s 13 38 500 km", &[]);
 }
 
+/// The scores are those that Redis 8.8 stores.
+#[test]
+fn a_result_that_a_replica_may_not_reproduce_is_logged_instead_of_the_search() {
+    let mut server = Server::new();
+    server.line("geoadd s 13.361389 38.115556 Palermo 15.087269 37.502669 Catania");
+    let palermo = "ZADD d 3479099956230698 Palermo";
+    server.check_log("georadius s 13 38 500 km count 1 store d", &[palermo]);
+    let replaced = |added| ["MULTI", "DEL d", added, "EXEC"];
+    server.check_log("geosearchstore d s bypolygon 3 12 37 14 37 13.5 40", &replaced(palermo));
+    server.check_log("georadiusbymember s Catania 1 km storedist d", &replaced("ZADD d 0 Catania"));
+    let nothing = "geosearchstore d s fromlonlat 0 0 byradius 1 km storedist";
+    server.check_log(nothing, &["DEL d"]);
+    server.check_log(nothing, &[]);
+}
+
+#[test]
+fn logged_distances_reproduce_a_large_result_exactly() {
+    let mut primary = Server::new();
+    for at in 0..2_500 {
+        primary.line(&format!("geoadd s {} {} m{at}", f64::from(at) / 97.0, f64::from(at) / 89.0));
+    }
+    primary.logged();
+    primary.check("geosearchstore d s fromlonlat 1 1 byradius 9000 km storedist", ":2500\r\n");
+    let mut replica = Server::new();
+    for line in primary.logged().iter().filter(|line| line.starts_with("ZADD")) {
+        replica.line(line);
+    }
+    let all = "zrange d 0 -1 withscores";
+    assert_eq!(replica.line(all), primary.line(all));
+}
+
 /// The expected replies come from Valkey 9.1.
 #[test]
 fn members_within_a_polygon() {
