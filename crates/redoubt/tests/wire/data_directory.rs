@@ -18,9 +18,9 @@ fn get(client: &mut Client<TcpStream>, key: &str) -> Option<String> {
 
 /// Waits until a new file gets a later time than the present. File times advance in ticks, and lag behind the clock.
 fn wait_for_later_file_times() {
-    let now = SystemTime::now();
+    let next = SystemTime::UNIX_EPOCH + Duration::from_millis(base::clock::unix().0 + 1);
     let created = || tempfile::tempfile().unwrap().metadata().unwrap().modified().unwrap();
-    wait_until(|| created() > now + Duration::from_millis(1), || "file times stand still".into());
+    wait_until(|| created() >= next, || "file times stand still".into());
 }
 
 /// Copies a file and sets its modification time 2 s into the future.
