@@ -293,7 +293,7 @@ impl Replica {
         self.settings = settings;
     }
 
-    /// Sets whether the node has keys. If it does, full syncs from a suspect primary are refused.
+    /// Sets whether the node has keys. If it does, or syncs later, full syncs from a suspect primary are refused.
     pub fn set_holds_data(&mut self, holds_data: bool) {
         self.holds_data = holds_data;
     }
@@ -408,8 +408,7 @@ impl Replica {
         self.received = sync.offset;
         // The append-only file contains another history until the driver reports a new durable offset.
         self.durable = None;
-        self.holds_data = true;
-        self.refused_since = None;
+        self.protect_synced_data();
         if self.has_stream() {
             self.join(now, sync.peer);
         } else {
@@ -571,6 +570,7 @@ impl Replica {
             self.actions.push_back(Action::Persist { epoch });
         }
         self.followed = peer;
+        self.protect_synced_data();
         self.down_since = None;
         self.last_fault = None;
         self.online_since = now;
@@ -581,6 +581,13 @@ impl Replica {
         self.last_io = now;
         let last_ack = LastAck { offset: self.received, at: now };
         self.state = State::Online { next_ack: now + ACK_PERIOD, eager_acks: 0, last_ack };
+    }
+
+    /// Grants the data a whole period of refusals after a full sync or a partial resync. Even if the node has no keys
+    /// now, the stream can add some at any time.
+    fn protect_synced_data(&mut self) {
+        self.holds_data = true;
+        self.refused_since = None;
     }
 
     fn connect(&mut self, now: Millis) {

@@ -611,6 +611,48 @@ fn primary_that_restarts_with_less_data_does_not_empty_its_replicas() {
     }
 }
 
+/// Reconnects a replica at `now` to a primary of its group that replies `psync_reply`. Returns whether it disconnects.
+fn is_refused_at(harness: &mut TestReplica, now: u64, psync_reply: &str) -> bool {
+    harness.now = Millis(now);
+    harness.machine.handle_closed(harness.now, "the host is gone");
+    harness.machine.handle_timeout(harness.now);
+    harness.machine.handle_connected(harness.now);
+    harness.take_output();
+    let reported = format!("+OK redoubt-group-id {} redoubt-epoch 0\r\n", "a".repeat(40));
+    let output = harness.receive(&format!("+PONG\r\n+OK\r\n{ACCEPTED}{reported}{psync_reply}"));
+    output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }))
+}
+
+/// Returns a replica without keys that has just resumed replication with a partial resync.
+fn resumed_without_keys() -> TestReplica {
+    let settings = ReplicaSettings { identity: Some(identity('a', 0)), ..settings() };
+    let resume = Some(Resume { replid: id(REPLID), applied: Offset(10) });
+    let mut harness = TestReplica::following(settings, resume);
+    harness.machine.set_holds_data(false);
+    let reported = format!("+OK redoubt-group-id {} redoubt-epoch 0\r\n", "a".repeat(40));
+    harness.receive(&format!("+PONG\r\n+OK\r\n{ACCEPTED}{reported}+CONTINUE\r\n"));
+    assert!(harness.machine.is_link_up());
+    harness
+}
+
+#[test]
+fn replica_that_resumed_without_keys_protects_the_writes_that_follow() {
+    let mut harness = resumed_without_keys();
+    assert!(is_refused_at(&mut harness, 1_000, &format!("+FULLRESYNC {REPLID} 0\r\n$3\r\n")));
+}
+
+#[test]
+fn partial_resync_ends_a_refusal() {
+    let mut harness = resumed_without_keys();
+    harness.machine.set_holds_data(true);
+    let empty = format!("+FULLRESYNC {REPLID} 0\r\n$3\r\n");
+    assert!(is_refused_at(&mut harness, 1_000, &empty));
+    // The primary returns with its data, and loses it again much later.
+    assert!(!is_refused_at(&mut harness, 3_000, "+CONTINUE\r\n"));
+    assert!(harness.machine.is_link_up());
+    assert!(is_refused_at(&mut harness, 60_000, &empty));
+}
+
 #[test]
 fn new_primary_that_lost_its_data_does_not_empty_unsynced_replicas() {
     let scratch = " redoubt-from-scratch yes";
