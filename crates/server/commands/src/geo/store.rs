@@ -42,9 +42,7 @@ pub(super) fn replace<'a>(
     let limits = crate::sorted_set::limits(cx);
     let set = SortedSet::of_members(members, limits);
     cx.keys.put_collection(key, set, None);
-    cx.effects.changed(cx.keys.db, key, event);
-    // Every member counts as a change.
-    (1..len).for_each(|_| cx.effects.changed_silently());
+    cx.effects.changed_by(cx.keys.db, key, event, len);
 }
 
 /// Logs the command as DEL and ZADD, which have the effect of a following [`replace`] with these arguments.
