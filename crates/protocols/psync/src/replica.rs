@@ -92,6 +92,18 @@ pub enum ActivePassiveRole {
     Standby,
 }
 
+/// The origin of the request to replicate from a primary, which decides the full syncs that a replica refuses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Requester {
+    /// A sentinel or the cluster, which may have missed a failover.
+    #[default]
+    Failover,
+    /// The configuration at startup, which usually names the primary from before the restart.
+    Startup,
+    /// A user, who has chosen the primary deliberately. Data of an older epoch may then replace the local data.
+    User,
+}
+
 /// The replication settings of a replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaSettings {
@@ -234,8 +246,7 @@ pub struct Replica {
     holds_data: bool,
     /// The identity of the primary that this node last replicated from at the target address, if it reported one.
     followed: Option<PeerIdentity>,
-    /// Whether a user, rather than a sentinel, issued the current REPLICAOF.
-    is_user_request: bool,
+    requester: Requester,
     /// The time since which full syncs from this primary have been refused because of the state that it reports.
     refused_since: Option<Millis>,
     /// The number of full syncs started since the link was last stable.
@@ -271,7 +282,7 @@ impl Replica {
             ack_limit: None,
             holds_data: false,
             followed: None,
-            is_user_request: false,
+            requester: Requester::default(),
             refused_since: None,
             syncs: 0,
             online_since: Millis(0),
@@ -321,10 +332,9 @@ impl Replica {
         self.connect(now);
     }
 
-    /// Records that a user issued the current REPLICAOF, not a sentinel that may have missed a failover. Data of an
-    /// older epoch may then replace the local data.
-    pub fn mark_user_request(&mut self) {
-        self.is_user_request = true;
+    /// Records who has requested the primary of the last [`Replica::follow`].
+    pub fn set_requester(&mut self, requester: Requester) {
+        self.requester = requester;
     }
 
     /// Starts replicating from `successor` and requests its promotion (FAILOVER). `resume` is this node's position

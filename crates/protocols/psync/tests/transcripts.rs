@@ -8,7 +8,7 @@
 
 use base::{HostPort, Millis, Offset, RunId};
 use psync::primary::{self, Format, PrimarySettings, PsyncOutcome, ReplconfReply, ReplicaId};
-use psync::replica::{self, ReplicaSettings, Resume};
+use psync::replica::{self, ReplicaSettings, Requester, Resume};
 use psync::{History, Identity, Primary, Replica, Window};
 
 const REPLID: &str = "303116aaf3896f301d6bce498ae4738b313ab785";
@@ -679,6 +679,34 @@ fn new_primary_that_lost_its_data_does_not_empty_unsynced_replicas() {
         let is_refused =
             output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
         assert_eq!(is_refused, refused, "{reported} {offset}");
+    }
+}
+
+#[test]
+fn restarted_replica_refuses_a_primary_that_started_empty_in_another_group() {
+    let scratch = " redoubt-from-scratch yes";
+    let other = &*"e".repeat(40);
+    for (requester, more, replid, refused) in [
+        (Requester::Startup, scratch, other, true),
+        // The primary was restored from a backup.
+        (Requester::Startup, " redoubt-reloaded 0", other, false),
+        // The replica has started from a copy of the primary's snapshot.
+        (Requester::Startup, scratch, REPLID, false),
+        (Requester::Failover, scratch, other, false),
+        (Requester::User, scratch, other, false),
+    ] {
+        let settings = ReplicaSettings { identity: Some(identity('a', 1)), ..settings() };
+        let resume = Resume { replid: id(REPLID), applied: Offset(10) };
+        let mut harness = TestReplica::following(settings, Some(resume));
+        harness.machine.set_holds_data(true);
+        harness.machine.set_requester(requester);
+        let reported = format!("+OK redoubt-group-id {} redoubt-epoch 0{more}\r\n", "b".repeat(40));
+        let output = harness.receive(&format!(
+            "+PONG\r\n+OK\r\n{ACCEPTED}{reported}+FULLRESYNC {replid} 1000\r\n$3\r\n"
+        ));
+        let is_refused =
+            output.others.iter().any(|other| matches!(other, replica::Action::Disconnect { .. }));
+        assert_eq!(is_refused, refused, "{requester:?} {reported} {replid}");
     }
 }
 

@@ -132,6 +132,10 @@ impl Sentinel {
         if group_id.is_some() && group_id == self.at(group.primary).position.group {
             return false;
         }
+        // The history of a primary that is being replaced because it lost its disk is not that of the group.
+        if group.reboot == Some(Reboot::LostData) && self.has_data_of_lost_disk(group, replica) {
+            return false;
+        }
         let histories = Position { group: None, ..replica.position };
         let others = self.members(group).filter(|member| !std::ptr::eq(*member, replica));
         let mut known = others.filter(|member| member.position.replid.is_some()).peekable();

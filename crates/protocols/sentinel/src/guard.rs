@@ -9,6 +9,9 @@
 //! [`replaces_primary`] decides that for a Redoubt replica. Sentinels cannot keep a primary from serving, so it counts as
 //! starting for [`UNREPLICATED_MAX_SECONDS`], unless a replica has synced with it and it has accepted writes.
 //!
+//! A primary on a new disk reports a new group ID. Its replicas then look like servers that join with unrelated data, which
+//! must not replace it. [`Sentinel::has_data_of_lost_disk`] distinguishes the two.
+//!
 //! A Redis replica reports no epoch, and PINGs advance its offset. It is ahead of a Redis primary only if it has **both**
 //! a higher offset and more keys, so a primary that reloaded its data remains the primary.
 //!
@@ -33,6 +36,8 @@ pub const LOADING_WAIT_MAX_MS: u64 = 60_000;
 /// For this long after a restart, unreplicated writes on the primary are discarded in favor of the data that it lost,
 /// as for a partitioned primary.
 pub const UNREPLICATED_MAX_SECONDS: u64 = 60;
+/// The error in a comparison of two servers' durations, which are whole seconds and are polled up to 1 s apart.
+const DURATION_ERROR: Millis = Millis(2_000);
 
 impl Sentinel {
     /// Checks whether a restarted primary is behind its replicas.
@@ -96,13 +101,50 @@ impl Sentinel {
         let Some(group) = self.groups.get(&name) else { return };
         // The group IDs differ if the replica has left the group, or if the primary has a new disk.
         let is_member = self.at(id).position.group == self.at(group.primary).position.group
-            || self.at(group.primary).keys == 0;
+            || self.at(group.primary).keys == 0
+            || self.has_data_of_lost_disk(group, self.at(id));
         if is_member
             && self.is_replica_ahead_of_primary(group, id)
             && let Some(group) = self.groups.get_mut(&name)
         {
             group.reboot.get_or_insert(Reboot::Checking(now));
         }
+    }
+
+    /// Starts the check if a replica has the data that the primary has lost with its disk. A sentinel that has lost its
+    /// own disk too has seen no restart, so it does this when another one reports the primary as down.
+    pub(crate) fn check_for_lost_disk(&mut self, name: &str, now: Millis) {
+        let Some(group) = self.groups.get(name) else { return };
+        let is_ahead = |&id: &InstanceId| {
+            self.has_data_of_lost_disk(group, self.at(id))
+                && self.is_replica_ahead_of_primary(group, id)
+        };
+        if group.replicas.values().any(is_ahead)
+            && let Some(group) = self.groups.get_mut(name)
+        {
+            group.reboot.get_or_insert(Reboot::Checking(now));
+        }
+    }
+
+    /// Returns whether the primary has started empty in a new group, and `replica` has the data of its previous one.
+    pub(crate) fn has_data_of_lost_disk(&self, group: &Group, replica: &Instance) -> bool {
+        let primary = self.at(group.primary);
+        let Some(state) = replica.replica() else { return false };
+        let groups = primary.position.group.zip(replica.position.group);
+        let is_other_group = groups.is_some_and(|(new, old)| new != old);
+        // Sentinels still list a server that has left the group.
+        let follows_primary = replica.role == Role::Replica
+            && state.follows.as_ref().is_some_and(|at| self.is_same(at, &primary.address));
+        if !is_other_group || !follows_primary || !has_one_history(primary) || replica.keys == 0 {
+            return false;
+        }
+        // A server that was a replica before the primary's process started has not joined it with unrelated data.
+        let was_known = state.discovered_under != primary.run_id;
+        let uptime = primary.uptime_seconds.map(|seconds| Millis(seconds.saturating_mul(1_000)));
+        let was_linked = (state.link_down_for.zip(uptime))
+            .is_some_and(|(down_for, uptime)| uptime.since(down_for) <= DURATION_ERROR);
+        // Without keys, the primary has nothing to lose if that cannot be shown.
+        was_known || was_linked || primary.keys == 0
     }
 
     fn has_reported_since(&self, id: InstanceId, since: Millis) -> bool {
@@ -125,7 +167,7 @@ impl Sentinel {
                 && state.priority != 0
                 // A link to the previous process may appear to be up for a long time.
                 && !(state.link_up && replica.position.replid == primary.position.replid)
-                && !self.never_synced(id)
+                && (!self.never_synced(id) || self.has_data_of_lost_disk(group, replica))
                 && self.has_newer_data(group, replica, Offset(state.offset))
         })
     }
@@ -138,7 +180,8 @@ impl Sentinel {
             let is_redis = primary.position.group.is_none();
             return is_redis && offset > primary.position.offset && has_more_keys;
         }
-        let is_member = primary.position.group == replica.position.group;
+        let is_member = primary.position.group == replica.position.group
+            || self.has_data_of_lost_disk(group, replica);
         let has_synced = |&id: &InstanceId| self.at(id).position.replid == primary.position.replid;
         // Hello messages advance the offset of a primary that has accepted no write.
         let is_unreplicated =
@@ -149,13 +192,11 @@ impl Sentinel {
         } else {
             Stage::after(Millis(uptime_seconds.saturating_mul(1_000)))
         };
-        let has_one_history =
-            primary.position.replid.is_some() && primary.position.previous_replid.is_none();
         let of_replica = Position { offset, ..replica.position };
         let of_primary = Position {
             // A primary with a new disk reports a new group ID, but is still the primary of the replica's group.
             group: of_replica.group,
-            is_from_scratch: is_member && has_one_history && replica.keys > 0,
+            is_from_scratch: is_member && has_one_history(primary) && replica.keys > 0,
             ..primary.position
         };
         replaces_primary(
@@ -164,4 +205,9 @@ impl Sentinel {
             stage,
         )
     }
+}
+
+/// Returns whether `primary` continues no earlier history, which means that it has started empty.
+fn has_one_history(primary: &Instance) -> bool {
+    primary.position.replid.is_some() && primary.position.previous_replid.is_none()
 }

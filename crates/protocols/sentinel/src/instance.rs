@@ -113,6 +113,8 @@ pub(crate) struct ReplicaState {
     pub(crate) demoted_at: Option<Millis>,
     /// The time of a restart check of the primary for which the replica has not reported its data.
     pub(crate) missed_check_at: Option<Millis>,
+    /// The run ID of the primary when the replica was discovered, or `None` if it was already in the saved state.
+    pub(crate) discovered_under: Option<RunId>,
 }
 
 /// The state of the lease of this sentinel's server.
@@ -362,6 +364,7 @@ impl ReplicaState {
             was_primary: false,
             demoted_at: None,
             missed_check_at: None,
+            discovered_under: None,
         }
     }
 }

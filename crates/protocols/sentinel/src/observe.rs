@@ -122,6 +122,10 @@ impl Sentinel {
             return;
         }
         if let Some(replica) = self.add_replica(group, address.clone(), now) {
+            let run_id = self.groups.get(group).and_then(|group| self.at(group.primary).run_id);
+            if let Some(state) = self.at_mut(replica).replica_mut() {
+                state.discovered_under = run_id;
+            }
             self.event(Level::Notice, "+slave", replica);
             self.persist();
         }

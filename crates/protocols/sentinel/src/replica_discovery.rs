@@ -4,8 +4,8 @@
 //! would copy its dataset if it returns empty. Each embedded sentinel therefore adds its own server, and learns the others.
 //! It does that only as a last resort, because behind NAT, the primary lists the server under a better address.
 //!
-//! A sentinel that has lost its disk together with the primary knows no replica, and the replicas refuse to sync with the
-//! empty primary. Its restart guard would have nothing to compare, and the other sentinels may not reach the quorum alone.
+//! A sentinel that has lost its disk together with the primary knows only replicas that are empty too, because the others
+//! refuse to sync. Its restart guard would have nothing to compare, and the other sentinels may not reach the quorum alone.
 //!
 //! It asks only after a sentinel has seen the primary fail, and accepts only running replicas of that primary, so
 //! that the servers that `SENTINEL RESET` has removed stay removed.
@@ -35,8 +35,11 @@ impl Sentinel {
         if let Some(address) = self.unlisted_own_address(name) {
             self.discover_unlisted(name, &address, now);
         }
-        let is_learning =
-            |group: &Group| group.replicas.is_empty() || now < group.learns_replicas_until;
+        let is_learning = |group: &Group| {
+            // If the primary seems healthy, another sentinel may know the only replica that has its lost data.
+            let seems_healthy = self.at(group.primary).down_since.is_none();
+            seems_healthy || group.replicas.is_empty() || now < group.learns_replicas_until
+        };
         if self.groups.get(name).is_some_and(is_learning) {
             self.query_replicas(name);
         }

@@ -8,6 +8,7 @@ mod fence;
 mod interrupted;
 mod names;
 pub(crate) mod net;
+mod new_disk;
 mod recovery;
 mod scripts;
 mod selection;

@@ -33,6 +33,31 @@ fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offse
 }
 
 #[test]
+fn a_restarted_replica_replaces_a_primary_that_has_lost_its_disk() {
+    let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
+    let port = old.port.to_string();
+    let own_port = ports::free(1).unwrap().to_string();
+    let sentinel = ports::free(1).unwrap().to_string();
+    let options =
+        ["--port", &own_port, "--sentinel-port", &sentinel, "--replicaof", "127.0.0.1", &port];
+    let replica = Server::start(&options);
+    assert_eq!(query_sentinel(&replica, &format!("sentinel monitor g 127.0.0.1 {port} 1")), "OK");
+    replica.wait_for_log("+slave ");
+    let mut client = old.connect();
+    assert_eq!(ask(&mut client, "set replicated 1"), "OK");
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+    assert_eq!(ask(&mut replica.connect(), "save"), "OK");
+    let directory = replica.kill();
+    old.kill();
+    let empty = Server::start(&["--port", &port, "--repl-diskless-sync-delay", "0"]);
+    empty.connect().fill(1_000);
+    let replica = Server::start_in(directory, &options).unwrap();
+    wait_until(|| is_primary(&replica), || format!("no failover: {}", replica.log()));
+    wait_until(|| !is_primary(&empty), || "the empty primary is not demoted".to_owned());
+    assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
+}
+
+#[test]
 fn a_primary_that_dies_before_the_sentinel_polls_it_again_is_replaced() {
     let primary = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = primary.port;

@@ -28,7 +28,7 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     let state = node.role().replication().state();
     let history = state.history();
     let ever_synced = state.link.ever_synced;
-    let is_user_request = state.is_user_request;
+    let requester = state.requester;
     let is_switchover = state.failover.is_in_progress();
     drop(state);
     if is_switchover {
@@ -42,9 +42,7 @@ pub fn follow(node: &Node, machine: &mut Replica, now: Millis, primary: Option<H
     let resume = can_resume.then(|| Resume { replid: history.resumable(end), applied: end });
     machine.set_holds_data(node.data().key_count() > 0);
     machine.follow(now, primary, resume);
-    if is_user_request {
-        machine.mark_user_request();
-    }
+    machine.set_requester(requester);
 }
 
 /// Continues the history after a partial resync from `primary`, possibly under a new replication ID.

@@ -15,7 +15,9 @@
 //! The requests between PING and PSYNC are pipelined, as in Redis 7.0, and their replies are handled in order. Before
 //! it replies to PSYNC, a primary may send newlines to keep the link alive.
 
-use super::{Action, ActivePassiveRole, Fault, FullSync, Replica, ReplicaSettings, Resume, State};
+use super::{
+    Action, ActivePassiveRole, Fault, FullSync, Replica, ReplicaSettings, Requester, Resume, State,
+};
 use crate::compression::{Compression, StreamDecoder};
 use crate::encode::{command, integer};
 use crate::failover::PromotionStatus;
@@ -315,7 +317,7 @@ impl Replica {
                 return lost_data(offset);
             }
         }
-        if self.is_user_request {
+        if self.requester == Requester::User {
             return None;
         }
         let identity = self.settings.identity?;
@@ -324,8 +326,14 @@ impl Replica {
         }
         // Damaged local data has no history, and is no reason to refuse the sync.
         let is_other_history = local_replid.is_some_and(|local| local != replid);
-        if peer.group != Some(identity.group) || !is_other_history {
+        if !is_other_history {
             return None;
+        }
+        if peer.group != Some(identity.group) {
+            // A replica that has restarted does not remember its primary, which has a new group if it has lost its disk.
+            // Otherwise, another group is expected, as when a replica moves to another shard.
+            let is_replaced = self.requester == Requester::Startup && peer.is_from_scratch;
+            return is_replaced.then_some(Fault::ReplacedPrimary);
         }
         // Writes since the primary's restart do not make up for lost data, so compare with the data that it started with.
         let local = position(Some(identity.group), Some(identity.epoch), local_replid, applied);

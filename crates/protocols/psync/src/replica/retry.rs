@@ -1,6 +1,6 @@
 //! Handles link failures: logs them and schedules the next attempt with backoff.
 
-use super::{Action, Fault, Replica, State};
+use super::{Action, Fault, Replica, Requester, State};
 use crate::Level;
 use crate::failover::PromotionStatus;
 use base::{HostPort, Millis};
@@ -72,6 +72,8 @@ impl Replica {
 
     pub(super) fn reset_failures(&mut self) {
         (self.syncs, self.promotion_requests, self.last_fault) = (0, None, None);
-        (self.followed, self.refused_since, self.is_user_request) = (None, None, false);
+        self.followed = None;
+        self.refused_since = None;
+        self.requester = Requester::default();
     }
 }

@@ -73,6 +73,7 @@ impl Sentinel {
         let name = name.clone();
         let primary = group.primary;
         self.discover_unlisted_replicas(&name, self.last_tick);
+        self.check_for_lost_disk(&name, self.last_tick);
         let down = self.at(primary).down_since.is_some();
         let (leader, leader_epoch) = match RunId::parse(&args[3]) {
             Some(candidate) => vote(self, &name, epoch, candidate),

@@ -192,17 +192,14 @@ mod tests {
 
     #[test]
     fn a_role_change_is_deliberate_unless_a_sentinel_sends_it() {
-        for (name, is_user_request) in
-            [("", true), ("sentinel-0123abcd-cmd", false), ("my-tool", true)]
+        use psync::replica::Requester::{Failover, User};
+        for (name, requester) in
+            [("", User), ("sentinel-0123abcd-cmd", Failover), ("my-tool", User)]
         {
             let mut server = Server::new();
             server.check(&format!("client setname \"{name}\""), "+OK\r\n");
             server.check("replicaof 127.0.0.1 6380", "+OK\r\n");
-            assert_eq!(
-                server.node().role().replication().state().is_user_request,
-                is_user_request,
-                "{name}"
-            );
+            assert_eq!(server.node().role().replication().state().requester, requester, "{name}");
         }
     }
 

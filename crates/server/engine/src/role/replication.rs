@@ -10,6 +10,7 @@ use psync::Failover;
 use psync::failover::{Candidate, is_promotable};
 use psync::history::History;
 use psync::primary::{Channel, ReplicaState};
+use psync::replica::Requester;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 /// The state of the link to the primary.
@@ -118,9 +119,8 @@ impl ReplicaRow {
 /// The replication state that the mutex protects.
 #[derive(Debug)]
 pub struct State {
-    /// An operator chose this primary deliberately. A sentinel, by contrast, may have missed a failover while it was
-    /// paused.
-    pub is_user_request: bool,
+    /// The origin of the request to replicate from the current primary.
+    pub requester: Requester,
     /// The last demotion returns `UNBLOCKED` to blocked clients before it closes their connections.
     pub reports_demotion: bool,
     /// The history, the epoch and the group.
@@ -201,7 +201,7 @@ impl Replication {
     /// Creates the state of a primary with a new replication history.
     pub(super) fn new(replid: RunId) -> Replication {
         let state = State {
-            is_user_request: false,
+            requester: Requester::default(),
             reports_demotion: false,
             ancestry: Ancestry::new(replid),
             link: Link::default(),
@@ -239,10 +239,10 @@ impl Replication {
     }
 
     /// Records that the link is about to be replaced.
-    pub(super) fn reset_link(&self, is_user_request: bool) {
+    pub(super) fn reset_link(&self, requester: Requester) {
         self.link_up.store(false, Ordering::Release);
         let mut state = self.state.lock();
-        state.is_user_request = is_user_request;
+        state.requester = requester;
         // The link thread may take long to notice, and INFO must not attribute the old link to the new primary.
         state.link.has_primary_lost_data = false;
         if state.link.state == LinkState::Connected {

@@ -12,6 +12,7 @@ use crate::users::readiness::Stage;
 use base::{Millis, Offset};
 use keyspace::Exclusive;
 use oplog::Mode;
+use psync::replica::Requester;
 use std::sync::Arc;
 
 impl Node {
@@ -109,15 +110,16 @@ impl Node {
     /// Makes the changes that must precede the new duty, which threads also read without the keyspace lock.
     fn leave_duty(&self, before: &State, after: &State, event: &Event) {
         let role = self.role();
-        let (is_user_request, reports_demotion) = match event {
+        let (requester, reports_demotion) = match event {
             Event::Assign(_, Actor::Administrator { reports_demotion }) => {
-                (true, *reports_demotion)
+                (Requester::User, *reports_demotion)
             }
+            Event::Assign(_, Actor::Startup) => (Requester::Startup, false),
             // The driver has compared the positions. Epochs do not order the primaries of different regions.
-            Event::Source(_) => (true, false),
-            _ => (false, false),
+            Event::Source(_) => (Requester::User, false),
+            _ => (Requester::Failover, false),
         };
-        role.replication.reset_link(is_user_request);
+        role.replication.reset_link(requester);
         if before.is_replica() != after.is_replica() {
             // An extension was granted for the previous term as the primary.
             role.fence.extend_lease(base::clock::monotonic(), Millis(0));
