@@ -93,7 +93,7 @@ impl Server {
         let address = primary.map(|port| HostPort::new("127.0.0.1", port));
         let exclusive = self.node.data().keyspace().global_lock.exclusive();
         self.node
-            .change_role(&exclusive, address, engine::role::Actor::Startup)
+            .change_role(&exclusive, address, engine::role::Actor::Sentinel)
             .expect("a legal change");
     }
 
