@@ -139,12 +139,12 @@ impl Sentinel {
             return false;
         }
         // A server that was a replica before the primary's process started has not joined it with unrelated data.
-        let was_known = state.discovered_under != primary.run_id;
+        let was_known_before = state.discovered_under != primary.run_id;
         let uptime = primary.uptime_seconds.map(|seconds| Millis(seconds.saturating_mul(1_000)));
-        let was_linked = (state.link_down_for.zip(uptime))
+        let was_linked_before = (state.link_down_for.zip(uptime))
             .is_some_and(|(down_for, uptime)| uptime.since(down_for) <= DURATION_ERROR);
         // Without keys, the primary has nothing to lose if that cannot be shown.
-        was_known || was_linked || primary.keys == 0
+        was_known_before || was_linked_before || primary.keys == 0
     }
 
     fn has_reported_since(&self, id: InstanceId, since: Millis) -> bool {
