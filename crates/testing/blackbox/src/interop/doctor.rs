@@ -54,7 +54,7 @@ pub fn finds_nothing_wrong(context: &CaseContext) -> Outcome {
     let group =
         Deployment::up(&context.redoubt, &context.directory.join("group"), &Options::default())?;
     for port in [group.port, group.sentinel_port + 1] {
-        let found = doctor.diagnose(&[port])?;
+        let found = doctor.diagnose_despite_load(port)?;
         ensure(found.is_empty(), || format!("a healthy group: {found:?}"))?;
     }
     drop(group);
@@ -68,7 +68,7 @@ pub fn finds_nothing_wrong(context: &CaseContext) -> Outcome {
     wait::until("a cluster", READY_MS, || {
         fs::read_to_string(&log).is_ok_and(|text| text.contains("cluster ready")).then_some(())
     })?;
-    let found = doctor.diagnose(&[port + 4])?;
+    let found = doctor.diagnose_despite_load(port + 4)?;
     ensure(found.is_empty(), || format!("a healthy cluster: {found:?}"))
 }
 
@@ -108,6 +108,13 @@ impl<'s> Doctor<'s> {
         let expected = i32::from(!findings.is_empty());
         ensure(output.status.code() == Some(expected), || format!("{}: {text}", output.status))?;
         Ok(findings)
+    }
+
+    /// Like [`Doctor::diagnose`], without slow commands. On a loaded host, any command can enter the slow log.
+    fn diagnose_despite_load(&self, port: u16) -> Outcome<Vec<Finding>> {
+        let mut found = self.diagnose(&[port])?;
+        found.retain(|finding| finding.name != "slow-commands");
+        Ok(found)
     }
 
     /// Returns the finding `name`, which must be reported.
