@@ -54,10 +54,16 @@ impl Topology {
         let count = self.shards.len();
         let bound = |index: usize| (SLOT_COUNT * index + count / 2) / count;
         for (index, shard) in self.shards.iter().enumerate() {
-            let [first, last, epoch] =
-                [bound(index), bound(index + 1) - 1, index + 1].map(|number| number.to_string());
+            let first = bound(index).to_string();
+            let last = (bound(index + 1) - 1).to_string();
             self.query(shard[0], &["CLUSTER", "ADDSLOTSRANGE", &first, &last])?;
-            self.query(shard[0], &["CLUSTER", "SET-CONFIG-EPOCH", &epoch])?;
+        }
+        // The replicas get the lowest epochs. Valkey can read a node's first message after the one that announces it as a
+        // replica. If that node had a higher epoch than its primary, Valkey ignores all its later messages as stale.
+        let replicas = self.shards.iter().flat_map(|shard| &shard[1..]);
+        let primaries = self.shards.iter().map(|shard| &shard[0]);
+        for (epoch, port) in (1_u64..).zip(replicas.chain(primaries)) {
+            self.query(*port, &["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()])?;
         }
         self.meet()?;
         for shard in &self.shards {
