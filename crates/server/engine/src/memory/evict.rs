@@ -28,9 +28,11 @@ const POOL_MAX: usize = 16;
 const FILLS_MAX: usize = 8;
 /// Keys to evict between clock checks.
 const KEYS_PER_CLOCK_CHECK: usize = 16;
-/// A larger excess is measured again before it causes evictions or errors, unless that was done within [`VERIFIED_US`].
-const UNVERIFIED_BYTES_MAX: u64 = 256 << 10;
-const VERIFIED_US: u64 = 1_000;
+/// The largest excess that ordinary writes cause on a full server.
+const SMALL_EXCESS_BYTES_MAX: u64 = 256 << 10;
+/// How long a small and a large estimated excess are trusted after the allocator has confirmed one of that size.
+const SMALL_EXCESS_TRUSTED_US: u64 = 1_000_000;
+const LARGE_EXCESS_TRUSTED_US: u64 = 1_000;
 /// How long a thread does not look for cold keys after it has found none that the policy may evict.
 const COLD_RETRY_US: u64 = 100_000;
 /// How long no memory is lent after no key could be evicted for a loan.
@@ -74,8 +76,9 @@ pub(crate) struct Evictor {
     policy: MaxmemoryPolicy,
     /// Where the values of the candidates are.
     residency: Residency,
-    /// The time at which the allocator last confirmed a large excess.
-    verified_us: u64,
+    /// The times until which a small and a large excess need no verification.
+    small_trusted_until_us: u64,
+    large_trusted_until_us: u64,
     /// The number of flushes that had been freed before the last measurement.
     freed_flushes: u64,
     cold_retry_us: u64,
@@ -128,7 +131,8 @@ impl Default for Evictor {
             pool: Vec::new(),
             policy: MaxmemoryPolicy::Noeviction,
             residency: Residency::Anywhere,
-            verified_us: 0,
+            small_trusted_until_us: 0,
+            large_trusted_until_us: 0,
             freed_flushes: 0,
             cold_retry_us: 0,
             observations: Observations::default(),
@@ -174,23 +178,34 @@ impl Evictor {
         None
     }
 
-    /// Like [`excess`]. The shared estimate lags when another thread frees much at once, so a large result is verified.
+    /// Like [`excess`], but verifies the result with the allocator, unless that has just confirmed a similar one.
+    ///
+    /// The shared estimate is too high while another thread has not published what it has freed, and after it has published
+    /// allocations that the last total already included. Only a server that is known to be full can act on it.
     fn verified_excess(&mut self, node: &Node, limit: i64) -> u64 {
         // The estimate does not include what a flush has freed since, so even a small or recent excess may be gone.
         let freed_flushes = node.memory().lazyfree().freed_flushes();
         let is_outdated =
             std::mem::replace(&mut self.freed_flushes, freed_flushes) != freed_flushes;
         let over = excess(node, limit);
-        if over <= UNVERIFIED_BYTES_MAX && !is_outdated {
-            return over;
+        if over == 0 && !is_outdated {
+            return 0;
         }
+        let trusted_until_us = if over <= SMALL_EXCESS_BYTES_MAX {
+            self.small_trusted_until_us
+        } else {
+            self.large_trusted_until_us
+        };
         let now_us = base::clock::monotonic_us();
-        if now_us < self.verified_us + VERIFIED_US && !is_outdated {
+        if now_us < trusted_until_us && !is_outdated {
             return over;
         }
         let over = measure_excess(node, limit, |_| node.memory().usage().confirm());
-        if over > UNVERIFIED_BYTES_MAX {
-            self.verified_us = now_us;
+        if over > 0 {
+            self.small_trusted_until_us = now_us + SMALL_EXCESS_TRUSTED_US;
+        }
+        if over > SMALL_EXCESS_BYTES_MAX {
+            self.large_trusted_until_us = now_us + LARGE_EXCESS_TRUSTED_US;
         }
         over
     }
