@@ -35,7 +35,7 @@ pub(crate) const COMPATIBLE: [Compatible; 6] = [
         name: "server",
         summary: "Run a server",
         usage: |name| usage::SERVER.replace("{}", name),
-        options: "-v --version -h --help --check-config --allow-empty-start --allow-dropped-keys --restore-to --sentinel",
+        options: "-v --version -h --help --check-config --allow-empty-start --allow-dropped-keys --new-group --restore-to --sentinel",
     },
     Compatible {
         name: "sentinel",

@@ -12,6 +12,7 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} --check-config /path/to/redis.conf
        {} ... --allow-empty-start (set aside a corrupt snapshot, or an AOF without a manifest)
        {} ... --allow-dropped-keys (start without the keys whose values are corrupt)
+       {} ... --new-group (do not wait for the sentinels of an existing group; for one start only)
        {} ... --restore-to SECONDS (load the append-only file up to that Unix time)
 
 Examples:

@@ -11,6 +11,10 @@
 //! accepted in the meantime would be lost. If it is ahead of all candidates, it starts at once instead: the sentinels then
 //! cancel the failover, or let a replica catch up first.
 //!
+//! On a new disk, the embedded sentinel knows no other instance, just as in a new group. The sentinels of an existing
+//! group keep reconnecting to its address, so the server gives them [`CONTACT_MAX`] to do that, and then asks them for the
+//! replicas too.
+//!
 //! The driver calls [`Start::next`] and performs each step until it receives a verdict. Queries are sent sequentially
 //! in rounds, and only if the round depends on their replies: [`Start::conclude`] re-evaluates the replies from the
 //! beginning, and stops at the first one that is missing.
@@ -25,12 +29,14 @@ use base::{HostPort, Millis, Offset, RunId};
 use lineage::promotion::{Dataset, Stage, replaces_primary};
 use lineage::{Position, Relation, compare};
 use replies::{DatasetSummary, Row, View, address_of, field, rows};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The driver's timeout for connecting, and then for a reply.
 pub const REPLY_TIMEOUT: Millis = Millis(300);
 /// How long to wait for unresponsive peers before they are considered gone.
 const UNRESPONSIVE_MAX: Millis = Millis(3_000);
+/// How long to wait for a message from the sentinels of an existing group. They try to connect at least once per second.
+const CONTACT_MAX: Millis = Millis(2_000);
 /// The delay between two rounds of queries.
 const ROUND_PAUSE: Millis = Millis(50);
 /// The maximum time between two steps that counts towards timeouts. A query takes at most twice [`REPLY_TIMEOUT`]. After a
@@ -92,6 +98,9 @@ pub enum Step {
     SendQuery(Query),
     /// Determine whether this address is the server's own, and pass the result to [`Start::handle_own`].
     LookUp(HostPort),
+    /// Let clients connect, without serving them yet. This is most likely the first start of a group, and the script that
+    /// creates it may not retry a refused connection.
+    QueueClients,
     /// Log a warning.
     Warn(String),
     /// Wait until this time.
@@ -108,6 +117,8 @@ enum Round {
     /// A promotable peer is ahead. The sentinels, whose configuration has this epoch, need about `timeout` to promote it
     /// once enough of them have marked this server as down.
     PeerAhead { peer: HostPort, epoch: u64, timeout: Millis, is_marked_down: bool },
+    /// The embedded sentinel reports this server as the primary, but knows no other instance.
+    Alone,
     /// A peer did not reply.
     NoReply,
     /// The sentinels may be electing another primary.
@@ -152,8 +163,13 @@ pub struct Start {
     waited: Millis,
     /// The time since which a peer has been unresponsive.
     unresponsive_since: Option<Millis>,
+    /// Whether the user has stated that no group exists yet.
+    is_new_group: bool,
+    /// The time since which the embedded sentinel has been waiting for a message from another one.
+    alone_since: Option<Millis>,
     failover_wait: Option<FailoverWait>,
-    warnings: VecDeque<String>,
+    /// The steps that the last round has caused.
+    pending: VecDeque<Step>,
     verdict: Option<Verdict>,
 }
 
@@ -183,10 +199,17 @@ impl Start {
             last_step: Millis(0),
             waited: Millis(0),
             unresponsive_since: None,
+            is_new_group: false,
+            alone_since: None,
             failover_wait: None,
-            warnings: VecDeque::new(),
+            pending: VecDeque::new(),
             verdict: None,
         }
+    }
+
+    /// Skips the wait for the sentinels of an existing group.
+    pub fn assume_new_group(&mut self) {
+        self.is_new_group = true;
     }
 
     /// Returns the next step. The same step is returned until it has been performed.
@@ -203,8 +226,8 @@ impl Start {
             self.next_round = now + ROUND_PAUSE;
             self.verdict = self.decide(self.waited, round);
         }
-        if let Some(text) = self.warnings.pop_front() {
-            return Step::Warn(text);
+        if let Some(step) = self.pending.pop_front() {
+            return step;
         }
         self.verdict.clone().map_or(Step::Wait(self.next_round), Step::Begin)
     }
@@ -234,9 +257,15 @@ impl Start {
         };
         let name = field(group, "name").unwrap_or_default();
         // List the replicas first. One that is promoted during the round would otherwise be missing and not be queried.
-        let replicas = self.ask_rows(&["SENTINEL", "REPLICAS", name])?;
+        let known = self.ask_rows(&["SENTINEL", "REPLICAS", name])?;
         let others = self.ask_rows(&["SENTINEL", "SENTINELS", name])?;
         let others: Vec<_> = others.iter().filter_map(address_of).map(Peer::Sentinel).collect();
+        let is_alone = known.is_empty() && others.is_empty();
+        let replicas = if known.is_empty() {
+            self.ask_for_replicas(&others, name)?
+        } else {
+            Some(known.iter().filter_map(address_of).collect())
+        };
         let mut views = Vec::new();
         let mut missing = 0;
         // This many other sentinels form a majority together with the embedded one.
@@ -261,8 +290,11 @@ impl Start {
         if best.may_be_old {
             return Ok(Round::ElectionPending);
         }
+        let Some(replicas) = replicas else {
+            return Ok(if is_alone { Round::Alone } else { Round::NoReply });
+        };
         let mut peers = Vec::new();
-        for address in replicas.iter().filter_map(address_of) {
+        for address in replicas {
             if !self.is_own(&address)? {
                 let response = self.ask(Peer::Server(address.clone()), &["INFO"])?;
                 peers.push((address, response.and_then(DatasetSummary::read)));
@@ -292,6 +324,22 @@ impl Start {
             Round::Decided(..) if may_be_replaced && !is_newest => Ok(Round::ElectionPending),
             round => Ok(round),
         }
+    }
+
+    /// Returns the replicas that any of `sentinels` knows, or `None` if none of them has replied.
+    fn ask_for_replicas(
+        &self,
+        sentinels: &[Peer],
+        name: &str,
+    ) -> Result<Option<BTreeSet<HostPort>>, Stop> {
+        let mut replicas: Option<BTreeSet<HostPort>> = None;
+        for sentinel in sentinels {
+            let response = self.ask(sentinel.clone(), &["SENTINEL", "REPLICAS", name])?;
+            if let Some(listed) = response.and_then(rows) {
+                replicas.get_or_insert_default().extend(listed.iter().filter_map(address_of));
+            }
+        }
+        Ok(replicas)
     }
 
     /// Returns the monitored group that this server belongs to. This is the only group, or else the group whose primary
@@ -376,13 +424,14 @@ impl Start {
     fn decide(&mut self, now: Millis, round: Round) -> Option<Verdict> {
         let unanswered = match round {
             Round::Decided(verdict, warning) => {
-                self.warnings.extend(warning);
+                self.pending.extend(warning.map(Step::Warn));
                 return Some(verdict);
             }
             Round::PeerAhead { peer, epoch, timeout, is_marked_down } => {
                 self.unresponsive_since = None;
                 return self.wait_for_failover(now, &peer, epoch, timeout, is_marked_down);
             }
+            Round::Alone => return self.wait_for_contact(now),
             Round::NoReply | Round::ElectionPending => Verdict::Primary,
             Round::SentinelUnavailable => Verdict::AsConfigured,
         };
@@ -395,13 +444,25 @@ impl Start {
             return None;
         }
         if unanswered == Verdict::AsConfigured {
-            self.warnings.push_back(
+            self.pending.push_back(Step::Warn(
                 "Cannot get the primary from the embedded sentinel; starting in the configured \
                  role, although another primary may already exist"
                     .to_owned(),
-            );
+            ));
         }
         Some(unanswered)
+    }
+
+    /// Returns a verdict once it is clear that no other sentinel knows the embedded one.
+    fn wait_for_contact(&mut self, now: Millis) -> Option<Verdict> {
+        if self.is_new_group {
+            return Some(Verdict::Primary);
+        }
+        if self.alone_since.is_none() {
+            self.pending.push_back(Step::QueueClients);
+        }
+        let since = *self.alone_since.get_or_insert(now);
+        (now.since(since) >= CONTACT_MAX).then_some(Verdict::Primary)
     }
 
     fn wait_for_failover(
@@ -422,19 +483,19 @@ impl Start {
             .filter(|failover_wait| is_marked_down && failover_wait.epoch == epoch)
             .map_or_else(BTreeMap::new, |failover_wait| failover_wait.since);
         if now.since(*since.entry(peer.clone()).or_insert(now)) >= limit {
-            self.warnings.push_back(format!(
+            self.pending.push_back(Step::Warn(format!(
                 "{peer} has newer data than this node, but the sentinels have not elected \
                  another primary within {limit} ms; starting as the primary without that data"
-            ));
+            )));
             return Some(Verdict::Primary);
         }
         let is_due = logged_at.is_none_or(|at| now.since(at) >= LOG_INTERVAL);
         if is_due {
-            self.warnings.push_back(format!(
-                "{peer} has newer data than this node; not accepting connections until the sentinels \
+            self.pending.push_back(Step::Warn(format!(
+                "{peer} has newer data than this node; not serving clients until the sentinels \
                  have elected a primary. If too few of them are running, send SENTINEL FAILOVER, or set \
                  replica-priority 0 on that node to discard its data"
-            ));
+            )));
         }
         let logged_at = logged_at.filter(|_| !is_due).unwrap_or(now);
         self.failover_wait = Some(FailoverWait { since, epoch, timeout, logged_at });

@@ -2,6 +2,7 @@
 
 use crate::support::groups::{detect_failures, group, is_primary, query_sentinel};
 use crate::support::server::{Client, Server, ask, request, wait_until};
+use harness::wire::ValueExt;
 use resp::value::Value;
 use std::net::TcpStream;
 
@@ -30,6 +31,26 @@ fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offse
     wait_until(|| is_primary(&replica), || "no failover".to_owned());
     wait_until(|| !is_primary(&old), || "the old primary is not demoted".to_owned());
     assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
+}
+
+#[test]
+fn a_primary_on_a_new_disk_accepts_no_write() {
+    let [old, second, third] = group();
+    let mut client = old.connect();
+    assert_eq!(ask(&mut client, "set replicated 1"), "OK");
+    assert_eq!(client.call(&["wait", "2", "0"]), Value::Integer(2));
+    let port = old.port.to_string();
+    let sentinel = client.call(&["config", "get", "sentinel-port"]).field("sentinel-port");
+    for replica in [&second, &third] {
+        detect_failures(replica);
+    }
+    old.kill();
+    let directory = tempfile::tempdir().unwrap();
+    let text = format!("sentinel-port {sentinel}\nsentinel monitor g 127.0.0.1 {port} 2\n");
+    std::fs::write(directory.path().join("group.conf"), text).unwrap();
+    let empty = Server::start_in(directory, &["group.conf", "--port", &port]).unwrap();
+    assert!(ask(&mut empty.connect(), "set lost 1").contains("READONLY"), "{}", empty.log());
+    wait_until(|| empty.status(&["info", "keyspace"]).contains("keys=1,"), || empty.log());
 }
 
 #[test]

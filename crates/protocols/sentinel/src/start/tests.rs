@@ -45,7 +45,7 @@ fn run_steps(
                 let is_own = address == peer(OWN);
                 start.handle_own(address, is_own);
             }
-            Step::Warn(_) => {}
+            Step::QueueClients | Step::Warn(_) => {}
             step => return step,
         }
     }
@@ -431,4 +431,45 @@ fn unresponsive_peers_time_out() {
         assert_eq!(start.decide(Millis(2_999), silence.clone()), None);
         assert_eq!(start.decide(Millis(3_000), silence), Some(verdict));
     }
+}
+
+/// Returns the reply to a server on a new disk, whose sentinel knows no replica, and the others only if it `has_contact`.
+fn on_new_disk(query: &Query, has_contact: bool, keys: u64) -> Option<Reply> {
+    let info = |_| Some(format!("role:slave\r\nslave_repl_offset:0\r\ndb0:keys={keys}\r\n"));
+    let of_group = |query: &Query| of_group(query, [(); 3].map(|()| Some(named(OWN, 0))), &info);
+    let none = Some(Reply::Array(Vec::new()));
+    match (&query.to, query.command.get(1).map(String::as_str)) {
+        (Peer::OwnSentinel, Some("REPLICAS")) => none,
+        (Peer::OwnSentinel, Some("SENTINELS")) if !has_contact => none,
+        // This sentinel has lost its disk too.
+        (Peer::Sentinel(address), Some("REPLICAS")) if address.port == 27_001 => none,
+        (Peer::Sentinel(_), Some("REPLICAS")) => {
+            of_group(&Query { to: Peer::OwnSentinel, ..query.clone() })
+        }
+        _ => of_group(query),
+    }
+}
+
+#[test]
+fn server_on_a_new_disk_waits_for_a_message_from_its_group() {
+    for (has_contact, keys, starts) in [(false, 1, true), (true, 0, true), (true, 1, false)] {
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
+        let mut step = |waited, has_contact| {
+            let mut response = |query: &Query| on_new_disk(query, has_contact, keys);
+            run_steps(&mut start, BEGIN + Millis(waited), &mut response)
+        };
+        for waited in (0..CONTACT_MAX.0).step_by(500) {
+            assert!(matches!(step(waited, false), Step::Wait(_)), "after {waited} ms");
+        }
+        let last = step(CONTACT_MAX.0, has_contact);
+        assert_eq!(last == Step::Begin(Verdict::Primary), starts, "{has_contact} {keys}");
+    }
+}
+
+#[test]
+fn primary_of_a_new_group_starts_immediately() {
+    let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
+    start.assume_new_group();
+    let step = run_steps(&mut start, BEGIN, &mut |query| on_new_disk(query, false, 0));
+    assert_eq!(step, Step::Begin(Verdict::Primary));
 }

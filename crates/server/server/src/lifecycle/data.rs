@@ -29,13 +29,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Command-line options that control loading for this start only.
+/// Command-line options that apply to this start only.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StartOptions {
     /// Start without data even if the directory contains unreadable data.
     pub(crate) allow_empty: bool,
     /// Start without the keys whose values are corrupt.
     pub(crate) allow_dropped_keys: bool,
+    /// Start without waiting for the sentinels of an existing group.
+    pub(crate) is_new_group: bool,
     /// Load the append-only file up to the end of this Unix second.
     pub(crate) restore_to: Option<u64>,
 }
@@ -47,13 +49,12 @@ impl StartOptions {
     /// Returns an error if an option is invalid.
     pub(crate) fn take(arguments: &mut Vec<String>) -> Result<StartOptions, ConfigError> {
         let mut options = StartOptions::default();
-        if let Some(at) = arguments.iter().position(|word| word == "--allow-empty-start") {
-            arguments.remove(at);
-            options.allow_empty = true;
-        }
-        if let Some(at) = arguments.iter().position(|word| word == "--allow-dropped-keys") {
-            arguments.remove(at);
-            options.allow_dropped_keys = true;
+        for (flag, is_given) in [
+            ("--allow-empty-start", &mut options.allow_empty),
+            ("--allow-dropped-keys", &mut options.allow_dropped_keys),
+            ("--new-group", &mut options.is_new_group),
+        ] {
+            *is_given = arguments.extract_if(.., |word| word == flag).count() > 0;
         }
         if let Some(at) = arguments.iter().position(|word| word == "--restore-to") {
             arguments.remove(at);

@@ -1,14 +1,14 @@
 //! The driver of the startup check (`sentinel::start`). That state machine decides the node's role, and this module
 //! sends its queries.
 //!
-//! The server is not listening yet and has nothing else to do, so the queries are sent sequentially.
+//! The server serves no client yet and has nothing else to do, so the queries are sent sequentially.
 
 mod own;
 
 use crate::sentinel::from_value;
 use ::sentinel::Reply;
-use ::sentinel::start::{DatasetHeader, Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
-use base::{HostPort, RunId};
+use ::sentinel::start::{Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
+use base::HostPort;
 use client::tls::Connector;
 use client::{Client, ClientError};
 use conf::Settings;
@@ -53,17 +53,13 @@ impl EmbeddedSentinel {
     }
 }
 
-/// Sends queries until this node's role is determined. `head` is the metadata of its data, and `group` is its
-/// replication group, whose latest epoch is `epoch`.
+/// Performs the steps of `start` until this node's role is determined. `listen` lets clients connect.
 pub(crate) fn ask(
     settings: &Settings,
     embedded: &EmbeddedSentinel,
-    head: DatasetHeader,
-    group: RunId,
-    epoch: u64,
+    mut start: Start,
+    listen: impl Fn(),
 ) -> Verdict {
-    let configured = settings.replicaof.get().as_deref().cloned();
-    let mut start = Start::new(head, group, epoch, configured);
     loop {
         let now = base::clock::monotonic();
         match start.next(now) {
@@ -75,6 +71,7 @@ pub(crate) fn ask(
                 let is_own = is_own(settings, &address);
                 start.handle_own(address, is_own);
             }
+            Step::QueueClients => listen(),
             Step::Warn(text) => tracing::warn!("{text}"),
             // There are no events to wait for, only the deadline.
             Step::Wait(until) => thread::sleep(Duration::from_millis(until.since(now).0)),
@@ -136,6 +133,8 @@ fn connect(
 mod tests {
     use super::*;
     use crate::sentinel::{self, Options};
+    use ::sentinel::start::DatasetHeader;
+    use base::RunId;
     use conf::LoadRequest;
     use std::net::TcpListener;
 
@@ -159,7 +158,9 @@ mod tests {
             settings: Arc::default(),
             encryption: None,
         };
-        let verdict = ask(&settings, &embedded, DatasetHeader::default(), RunId::zero(), 0);
+        let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
+        start.assume_new_group();
+        let verdict = ask(&settings, &embedded, start, || {});
         handle.stop();
         verdict
     }

@@ -20,7 +20,7 @@ use crate::migrate::Migrator;
 use crate::sentinel;
 use crate::supervisor::Supervisor;
 use crate::tls::Tls;
-use ::sentinel::start::Verdict;
+use ::sentinel::start::{Start, Verdict};
 use base::HostPort;
 use base::disk::Disk;
 use base::thread::{self, OnPanic};
@@ -79,14 +79,15 @@ fn start(ready: &PreparedConfig) -> Result<RunningServer, StartError> {
     engine::memory::huge_pages::configure(settings, count);
     let Preflight { tls, encrypted, accounts, fence, sentinel } = Preflight::run(ready)?;
     let disk: Arc<dyn Disk> = Arc::new(encrypted.clone());
-    // The ports are reserved now, but clients cannot connect until this node's role is determined.
+    // The ports are reserved now, but no client is served until this node's role is determined.
     let listeners = bind(settings)?;
     let (file_locks, identity, vote) = lock_directory(settings, &fence)?;
     let cluster = settings.cluster_enabled.get().then(|| cluster::prepare(settings)).transpose()?;
     let pid_file = write_pid_file(settings);
     let sentinel = sentinel.map(sentinel::start).transpose()?;
     tracing::info!("Server initialized");
-    let (inspected, verdict) = ask_sentinels(ready, sentinel.as_ref(), &identity, &tls, &disk)?;
+    let (inspected, verdict) =
+        ask_sentinels(ready, sentinel.as_ref(), &listeners, &identity, &tls, &disk)?;
     process_settings::apply(settings, count);
     let node = make_node(ready, count, &identity, &tls, fence, accounts, &disk);
     super::tier::start(&node)?;
@@ -225,6 +226,7 @@ fn make_node(
 fn ask_sentinels(
     ready: &PreparedConfig,
     sentinel: Option<&sentinel::Handle>,
+    listeners: &net::Listeners,
     identity: &Identity,
     tls: &Tls,
     disk: &Arc<dyn Disk>,
@@ -236,8 +238,14 @@ fn ask_sentinels(
     daemon::release_starter();
     let embedded = sentinel_mode::embedded(&ready.settings, sentinel, tls);
     let found = StartupData::inspect(&ready.settings, disk, &ready.start)?;
-    let verdict =
-        guard::ask(&ready.settings, &embedded, found.head(), identity.group, identity.epoch);
+    let configured = ready.settings.replicaof.get().as_deref().cloned();
+    let mut check = Start::new(found.head(), identity.group, identity.epoch, configured);
+    if ready.start.is_new_group {
+        check.assume_new_group();
+    }
+    // The caller listens again after the verdict, and reports an error then.
+    let listen = || _ = listeners.listen(&ready.settings);
+    let verdict = guard::ask(&ready.settings, &embedded, check, listen);
     Ok((Some(found), verdict))
 }
 

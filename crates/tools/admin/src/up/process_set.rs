@@ -68,12 +68,17 @@ impl<'a> ProcessSet<'a> {
         left_behind: Vec<Option<Process>>,
         screen: &mut Screen,
     ) -> Result<(), String> {
+        // The first start of a server creates this file. No sentinel can know a node of a group that has never run, or
+        // that has no other node.
+        let has_run = |node: &Node| node.directory.join("redoubt.id").exists();
+        let is_new_group = self.nodes.len() == 1 || !self.nodes.iter().any(has_run);
+        let options: &[&str] = if is_new_group { &["--new-group"] } else { &[] };
         for (index, process) in left_behind.into_iter().enumerate() {
             // An interrupted roll may have left the file; normally it does not exist.
             let _ = fs::remove_file(self.nodes[index].directory.join(NEXT_BINARY));
             let (process, how) = match process {
                 Some(process) => (process, "is still running"),
-                None => (self.spawn(index)?, "starts"),
+                None => (self.spawn(index, options)?, "starts"),
             };
             let server = &self.nodes[index].server;
             let id = process.id();
@@ -95,7 +100,7 @@ impl<'a> ProcessSet<'a> {
         self.members.iter().map(id).collect()
     }
 
-    fn spawn(&self, index: usize) -> Result<Process, String> {
+    fn spawn(&self, index: usize, options: &[&str]) -> Result<Process, String> {
         let cannot = |error: io::Error| format!("cannot start node-{index}: {error}");
         let directory = &self.nodes[index].directory;
         let log = OpenOptions::new()
@@ -116,6 +121,7 @@ impl<'a> ProcessSet<'a> {
         Command::new(program)
             .arg0(name)
             .args(["server", CONFIG])
+            .args(options)
             .current_dir(directory)
             .env_remove("NOTIFY_SOCKET")
             .stdin(input)
@@ -170,7 +176,7 @@ impl<'a> ProcessSet<'a> {
             let reason = base::reason(&error);
             screen.log(&[format!("cannot open the new binary of node-{index}: {reason}")]);
         }
-        let spawned = self.spawn(index);
+        let spawned = self.spawn(index, &[]);
         let node = &mut self.members[index];
         match spawned {
             Ok(process) => {
