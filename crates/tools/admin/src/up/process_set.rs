@@ -103,6 +103,12 @@ impl<'a> ProcessSet<'a> {
     fn spawn(&self, index: usize, options: &[&str]) -> Result<Process, String> {
         let cannot = |error: io::Error| format!("cannot start node-{index}: {error}");
         let directory = &self.nodes[index].directory;
+        if !directory.exists() {
+            return Err(format!(
+                "cannot start node-{index}: {} does not exist. Restart `redoubt up` to create the node again",
+                directory.display()
+            ));
+        }
         let log = OpenOptions::new()
             .create(true)
             .append(true)
