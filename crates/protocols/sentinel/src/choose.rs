@@ -13,6 +13,9 @@
 //! a promoted empty replica would make them discard it. Redis promotes the empty replica and loses the dataset.
 //! Similarly, a restarted replica whose link has not been up since is excluded for a limited time if a replica whose
 //! link has been up is unresponsive and may be ahead, or if the primary was ahead of it or has not been seen.
+//!
+//! A primary that [waits in its startup check](crate::start) reports the offset with which it has restarted. Its earlier data
+//! is then no longer awaited, and a replica that is ahead of that offset counts as recent.
 
 use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
@@ -67,6 +70,8 @@ pub(crate) struct SelectionLimits {
     pub(crate) primary_offset: u64,
     /// How long this sentinel has waited for the first INFO of a primary that is down.
     pub(crate) primary_unseen_for: Option<Millis>,
+    /// The offset with which the primary has restarted, if it is waiting to be replaced.
+    pub(crate) restarted_offset: Option<u64>,
 }
 
 impl<T> Candidate<T> {
@@ -205,10 +210,17 @@ pub(crate) fn choose<T: Copy>(candidates: &[Candidate<T>], bounds: &SelectionLim
     // better than none.
     let has_copy = bounds.may_have_data() || candidates.iter().any(may_hold_data);
     let awaits_replica = candidates.iter().any(|other| is_awaited(other, bounds));
-    let is_recent = |candidate: &Candidate<T>| match candidate.link_down_for {
-        Some(down) => down <= bounds.link_down_max(),
+    // After a restart of the whole group, the wait for the primary also gives the other replicas time to start.
+    let have_all_reported = candidates.iter().all(|other| !other.down && other.info_age.is_some());
+    let is_recent = |candidate: &Candidate<T>| {
+        let is_ahead = bounds.restarted_offset.is_some_and(|offset| candidate.offset > offset);
+        if let Some(down) = candidate.link_down_for {
+            return is_ahead || down <= bounds.link_down_max();
+        }
         // The age of a restarted replica's data is unknown.
-        None => !has_copy || !awaits_replica && candidate.offset >= bounds.awaited_offset(),
+        let has_primary_data =
+            is_ahead && have_all_reported || candidate.offset >= bounds.awaited_offset();
+        !has_copy || !awaits_replica && has_primary_data
     };
     let eligible = candidates
         .iter()
@@ -290,6 +302,7 @@ mod tests {
         primary_had_data: false,
         primary_offset: 500,
         primary_unseen_for: None,
+        restarted_offset: None,
     };
 
     /// Modifies candidate `a`, which would win over `b` by its run ID, and checks the winner.

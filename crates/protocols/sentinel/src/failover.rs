@@ -40,6 +40,8 @@ pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
 const INFO_WAIT_SHORT_MS: u64 = 300;
 /// The interval between INFO requests to a replica whose load delays the selection.
 const LOADING_POLL_PERIOD: Millis = Millis(100);
+/// How long the report of a restarted primary is valid. The primary repeats it for as long as it waits.
+const RESTART_REPORT_AGE_MAX: Millis = Millis(5_000);
 /// The downtime assumed for a primary when the actual downtime is unknown.
 const UNKNOWN_SPAN: Millis = Millis(u64::MAX);
 /// The maximum number of steps in one call. Each step advances the failover, and there are 7.
@@ -367,6 +369,10 @@ impl Sentinel {
             primary_offset: primary.position.offset.0,
             primary_unseen_for: (primary.info_at.is_none() && primary.down_since.is_some())
                 .then(|| now.since(primary.role_since)),
+            restarted_offset: primary
+                .restart_report
+                .filter(|report| now.since(report.received_at) <= RESTART_REPORT_AGE_MAX)
+                .map(|report| report.offset),
         };
         let candidate = |&id: &InstanceId| {
             let replica = self.at(id);

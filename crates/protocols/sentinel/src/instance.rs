@@ -11,6 +11,13 @@ use lineage::Position;
 use lineage::exit::Evidence;
 use std::collections::VecDeque;
 
+/// The arguments of `SENTINEL REPORT-RESTART`, by which a primary that is not serving yet describes its data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RestartReport {
+    pub(crate) offset: u64,
+    pub(crate) received_at: Millis,
+}
+
 /// The maximum number of pending commands on a link. At this limit, PING and INFO are not sent.
 pub const PENDING_MAX: usize = 100;
 /// The maximum length of a cached INFO reply, in bytes.
@@ -208,6 +215,8 @@ pub(crate) struct Instance {
     pub(crate) disk_fault_offset: u64,
     /// The time since which the instance has been loading after a detected restart.
     pub(crate) reloads_since: Option<Millis>,
+    /// The last report of a primary that waits in its startup check.
+    pub(crate) restart_report: Option<RestartReport>,
     pub(crate) role: Role,
     pub(crate) role_since: Millis,
     /// For a primary that reports the replica role, the server that it replicates from.
@@ -278,6 +287,7 @@ impl Instance {
             disk_fault: None,
             disk_fault_offset: 0,
             reloads_since: None,
+            restart_report: None,
             role,
             role_since: now,
             successor: None,

@@ -4,8 +4,9 @@
 //! The server queries all known sentinels of its group. If they report another primary, it becomes a replica of that
 //! primary, regardless of its configuration file. If they report this server, it first compares its data with that of
 //! the replicas. A replica can be ahead if this server was killed and restarted before the failure was detected. The
-//! server then does not accept connections until the sentinels have elected another primary. Redis starts serving
-//! immediately, which empties its replicas. This server does the same only if it was restored from a backup.
+//! server then serves no client until the sentinels have elected another primary, and reports its offset to them, so that
+//! they do not wait for its return. Redis starts serving immediately, which empties its replicas. This server does the same
+//! only if it was restored from a backup.
 //!
 //! If the sentinels have already marked the server as down, it waits for the outcome of their failover, because writes
 //! accepted in the meantime would be lost. If it is ahead of all candidates, it starts at once instead: the sentinels then
@@ -24,6 +25,7 @@ pub(crate) mod replies;
 mod tests;
 
 use crate::action::Reply;
+use crate::choose::RETURN_MAX_MS;
 use crate::failover::NO_REPLICA_RETRY_MS;
 use base::{HostPort, Millis, Offset, RunId};
 use lineage::promotion::{Dataset, Stage, replaces_primary};
@@ -43,9 +45,8 @@ const ROUND_PAUSE: Millis = Millis(50);
 /// clock jump or a host suspension, peers had less time to reply or hold an election than the clock shows.
 const STEP_MAX: Millis = Millis(700);
 /// The additional wait if enough sentinels for an election have marked this server as down, which allows two more
-/// attempts. They reject a replica whose link has been down for too long, but accept it once they detect that this
-/// server is behind.
-const ELECTION_MAX: Millis = Millis(3 * NO_REPLICA_RETRY_MS);
+/// attempts after their wait for a node that may return with more data.
+const ELECTION_MAX: Millis = Millis(RETURN_MAX_MS + 3 * NO_REPLICA_RETRY_MS);
 /// The interval between log lines while the server waits because a peer is ahead.
 const LOG_INTERVAL: Millis = Millis(5_000);
 
@@ -270,7 +271,7 @@ impl Start {
         let mut missing = 0;
         // This many other sentinels form a majority together with the embedded one.
         let one_more_is_a_majority = others.len().div_ceil(2).max(1);
-        for sentinel in [Peer::OwnSentinel].into_iter().chain(others) {
+        for sentinel in [Peer::OwnSentinel].into_iter().chain(others.clone()) {
             // The embedded sentinel has not reached this server yet, so its down state does not count.
             let is_other = sentinel != Peer::OwnSentinel;
             let response = self.ask(sentinel, &["SENTINEL", "MASTER", name])?;
@@ -315,6 +316,10 @@ impl Start {
             .position
             .is_some_and(|local| candidates().all(|held| local.supersedes(&held.position)));
         match self.weigh(&best, &peers, is_marked_down) {
+            round @ Round::PeerAhead { is_marked_down: true, .. } => {
+                self.report_restart(others, name, &best.primary)?;
+                Ok(round)
+            }
             // Any wait would let older data win. The restart guard protects a replica that replies later.
             Round::NoReply if may_be_replaced && is_newest => {
                 Ok(Round::Decided(Verdict::Primary, None))
@@ -324,6 +329,18 @@ impl Start {
             Round::Decided(..) if may_be_replaced && !is_newest => Ok(Round::ElectionPending),
             round => Ok(round),
         }
+    }
+
+    /// Sends this server's offset to all sentinels. Those of Redis and of earlier releases reply with an error, and select a
+    /// replica without it.
+    fn report_restart(&self, others: Vec<Peer>, name: &str, own: &HostPort) -> Result<(), Stop> {
+        let position = self.position.filter(|_| self.head.has_keys);
+        let offset = position.map_or(0, |position| position.offset.0).to_string();
+        let port = own.port.to_string();
+        for sentinel in [Peer::OwnSentinel].into_iter().chain(others) {
+            self.ask(sentinel, &["SENTINEL", "REPORT-RESTART", name, &own.host, &port, &offset])?;
+        }
+        Ok(())
     }
 
     /// Returns the replicas that any of `sentinels` knows, or `None` if none of them has replied.
@@ -462,7 +479,14 @@ impl Start {
             self.pending.push_back(Step::QueueClients);
         }
         let since = *self.alone_since.get_or_insert(now);
-        (now.since(since) >= CONTACT_MAX).then_some(Verdict::Primary)
+        if now.since(since) < CONTACT_MAX {
+            return None;
+        }
+        self.pending.push_back(Step::Warn(format!(
+            "No other sentinel has made contact within {CONTACT_MAX} ms; starting as the primary of a new group. \
+             If the group exists, stop this node and start the nodes that have its data first"
+        )));
+        Some(Verdict::Primary)
     }
 
     fn wait_for_failover(

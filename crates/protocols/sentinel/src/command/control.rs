@@ -4,6 +4,7 @@ use super::{ErrorReply, printable};
 use crate::action::{Level, Reply};
 use crate::failover::{CRASH_AFTER_ELECTION, CRASH_AFTER_PROMOTION};
 use crate::group::Cause;
+use crate::instance::RestartReport;
 use crate::machine::Sentinel;
 use crate::persist::NOT_SAVED;
 use crate::setting::{parse_time, text_number};
@@ -80,6 +81,25 @@ impl Sentinel {
             None => (None, 0),
         };
         Ok(down_reply(down, leader, leader_epoch))
+    }
+
+    /// Handles `REPORT-RESTART name ip port offset`. The report starts no failover, but shortens the selection of a replica.
+    pub(super) fn report_restart(
+        &mut self,
+        args: &[Vec<u8>],
+        now: Millis,
+    ) -> Result<Reply, ErrorReply> {
+        let not_integer = || "ERR value is not an integer or out of range".to_owned();
+        let port: u16 = text_number(&args[2]).ok_or_else(not_integer)?;
+        let offset: u64 = text_number(&args[3]).ok_or_else(not_integer)?;
+        let address = HostPort::new(String::from_utf8_lossy(&args[1]), port);
+        let primary = self.group_named(&args[0])?.1.primary;
+        // A report that crosses a failover does not describe the new primary.
+        let is_primary = self.is_same(&self.at(primary).address, &address);
+        if is_primary {
+            self.at_mut(primary).restart_report = Some(RestartReport { offset, received_at: now });
+        }
+        Ok(Reply::Integer(is_primary.into()))
     }
 
     pub(crate) fn start_manual_failover(

@@ -203,6 +203,17 @@ static SUBCOMMANDS: &[Subcommand] = &[
         run: |sentinel, args, now| sentinel.show_replicas(&args[0], now),
     },
     Subcommand {
+        names: &["report-restart"],
+        arguments: 4..=4,
+        help: &[
+            "REPORT-RESTART <master-name> <ip> <port> <offset>",
+            "    Sent by a primary that has restarted with data up to offset, and waits for a",
+            "    newer replica to replace it. Only in Redoubt.",
+        ],
+        needs_persist: never,
+        run: Sentinel::report_restart,
+    },
+    Subcommand {
         names: &["reset"],
         arguments: 1..=1,
         help: &[

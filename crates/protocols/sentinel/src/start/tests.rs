@@ -147,6 +147,7 @@ fn of_group(
         Some(Reply::Array(ports.map(row).into()))
     };
     match (&query.to, query.command[1..].first().map(String::as_str)) {
+        (_, Some("REPORT-RESTART")) => Some(Reply::Integer(1)),
         (Peer::OwnSentinel, Some("MASTERS")) => Some(Reply::Array(vec![local?])),
         (Peer::OwnSentinel, Some("MASTER")) => local,
         (Peer::OwnSentinel, Some("SENTINELS")) => list([27_001, 27_002]),
@@ -355,13 +356,13 @@ fn server_waits_for_the_maximum_duration_of_an_election() {
     let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
     for (now, round, expected) in [
         (0, ahead(2, 1, true), None),
-        (15_699, ahead(2, 1, true), None),
+        (75_699, ahead(2, 1, true), None),
         // A new epoch shows that the sentinels are active.
-        (16_000, ahead(2, 2, true), None),
-        (31_699, ahead(2, 2, true), None),
+        (76_000, ahead(2, 2, true), None),
+        (151_699, ahead(2, 2, true), None),
         // One late reply does not mean that the peer is gone.
-        (31_700, Round::NoReply, None),
-        (31_701, ahead(2, 2, true), Some(Verdict::Primary)),
+        (151_700, Round::NoReply, None),
+        (151_701, ahead(2, 2, true), Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), round), expected, "{now}");
     }
@@ -373,8 +374,8 @@ fn wait_is_unlimited_while_the_sentinels_cannot_hold_an_election() {
     for (now, is_marked_down, expected) in [
         (0, false, None),
         (9_000_000, false, None),
-        (9_015_699, true, None),
-        (9_015_700, true, Some(Verdict::Primary)),
+        (9_075_699, true, None),
+        (9_075_700, true, Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), ahead(2, 1, is_marked_down)), expected, "{now}");
     }
@@ -386,9 +387,9 @@ fn peer_that_appears_late_gets_the_full_timeout() {
     for (now, port, expected) in [
         (0, 2, None),
         (600, 3, None),
-        (16_299, 3, None),
+        (76_299, 3, None),
         // The wait does not restart when the two peers alternate.
-        (16_300, 2, Some(Verdict::Primary)),
+        (76_300, 2, Some(Verdict::Primary)),
     ] {
         assert_eq!(start.decide(Millis(now), ahead(port, 1, true)), expected, "{now}");
     }
@@ -472,4 +473,30 @@ fn primary_of_a_new_group_starts_immediately() {
     start.assume_new_group();
     let step = run_steps(&mut start, BEGIN, &mut |query| on_new_disk(query, false, 0));
     assert_eq!(step, Step::Begin(Verdict::Primary));
+}
+
+#[test]
+fn server_that_is_behind_reports_its_offset_to_all_sentinels() {
+    let replid = RunId::parse(&[b'a'; 40]).unwrap();
+    let info = |_| {
+        Some(format!(
+            "role:slave\r\nmaster_replid:{replid}\r\nslave_repl_offset:900\r\ndb0:keys=1\r\n"
+        ))
+    };
+    for (has_keys, offset) in [(true, 500), (false, 0)] {
+        let history = Some((replid, Offset(500)));
+        let head = DatasetHeader { history, has_keys, is_restored: false };
+        let mut start = Start::new(head, RunId::zero(), 0, None);
+        let mut commands = Vec::new();
+        run_steps(&mut start, BEGIN, &mut |query| {
+            commands.push(query.command.join(" "));
+            of_group(query, [(); 3].map(|()| Some(missed(OWN, 1))), &info)
+        });
+        let report = format!("SENTINEL REPORT-RESTART m 127.0.0.1 {OWN} {offset}");
+        assert_eq!(
+            commands.iter().filter(|command| **command == report).count(),
+            3,
+            "{commands:?}"
+        );
+    }
 }

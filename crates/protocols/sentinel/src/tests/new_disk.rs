@@ -70,6 +70,34 @@ fn a_replica_is_promoted_after_all_servers_and_sentinels_have_restarted() {
 }
 
 #[test]
+fn sentinels_do_not_await_a_primary_that_reports_less_data() {
+    for (port, offset, running, is_replaced) in [
+        (1, 0, &[2, 3][..], true),
+        (1, 999, &[2, 3], true),
+        (1, 1_001, &[2, 3], false),
+        // The other replica may have more data.
+        (1, 0, &[2], false),
+        (2, 0, &[2, 3], false),
+    ] {
+        let mut net = with_data(172);
+        (1..=3).for_each(|port| net.kill(port));
+        (0..3).for_each(|index| net.kill_sentinel(index));
+        for &port in running {
+            net.restart(port);
+            net.servers.get_mut(&port).unwrap().never_linked = true;
+        }
+        (0..3).for_each(|index| net.restart_sentinel(index));
+        for _ in 0..20 {
+            for index in 0..3 {
+                net.order(index, &format!("sentinel report-restart g 127.0.0.1 {port} {offset}"));
+            }
+            net.run(1_000);
+        }
+        assert_eq!(net.moved_from(1), is_replaced, "{port} {offset} {running:?}");
+    }
+}
+
+#[test]
 fn sentinels_that_lost_their_disks_too_vote_for_the_last_replica_with_the_data() {
     for is_listed in [false, true] {
         for (keys, has_restarted) in [(0, false), (20, false), (0, true)] {
