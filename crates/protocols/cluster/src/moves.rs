@@ -58,11 +58,11 @@ pub(crate) struct Repair {
     pub(crate) stranded: SlotSet,
     /// The slots that were taken from this node without a migration, so that it may have the only copy of their keys.
     pub(crate) seized: SlotSet,
-    /// Slots that DELSLOTS removed from this node while they had keys. An importing node that sees the gap before ADDSLOTS
-    /// takes the slot.
-    pub(crate) unassigned: SlotSet,
-    /// When `unassigned` is cleared.
-    pub(crate) unassigned_until: Millis,
+    /// Slots that DELSLOTS or ADDSLOTS has changed on this node while they had keys. An importing node that sees the gap
+    /// between the two takes the slot, and so does a previous owner with a higher epoch.
+    pub(crate) reassigned: SlotSet,
+    /// When `reassigned` is cleared.
+    pub(crate) reassigned_until: Millis,
     /// The recently completed imports, by slot.
     pub(crate) imports: BTreeMap<u16, RecentImport>,
     /// When the epoch from BUMPEPOCH is broadcast.

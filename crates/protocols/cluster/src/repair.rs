@@ -2,7 +2,8 @@
 //!
 //! A primary that loses a slot normally deletes its keys. But `redis-cli --cluster fix` first makes the node with the most
 //! keys the owner under a new epoch (DELSLOTS, ADDSLOTS, BUMPEPOCH), and only then fetches the keys of the other node. If
-//! the claim arrives before the tool does, that node holds the only copy of those keys.
+//! the claim arrives before the tool does, that node holds the only copy of those keys. The new owner is at the same risk:
+//! BUMPEPOCH misses an epoch that the node has not received yet, and the previous owner's claim then wins the slot back.
 //!
 //! Such a slot is *stranded* until the driver has counted its keys ([`Cluster::resolve_stranded`]). Without keys, it is lost
 //! like any other. With keys, it is marked as importing from the new owner, so that `--cluster check` reports it and
@@ -22,10 +23,11 @@ use base::{Millis, NodeId};
 const BROADCAST_DELAY: Millis = Millis(500);
 
 impl Cluster {
-    /// Records that DELSLOTS removes `slots` from this node, which has keys in them.
-    pub(crate) fn note_unassigned(&mut self, now: Millis, slots: &SlotSet) {
-        self.repair.unassigned = self.repair.unassigned.or(slots);
-        self.repair.unassigned_until = now + self.settings.node_timeout;
+    /// Records that DELSLOTS removes `slots` from this node, or that ADDSLOTS assigns them to it.
+    pub(crate) fn note_reassigned(&mut self, now: Millis, slots: &SlotSet, keys: &dyn KeyCounts) {
+        let with_keys = slots.iter().filter(|&slot| keys.count(slot) > 0).collect();
+        self.repair.reassigned = self.repair.reassigned.or(&with_keys);
+        self.repair.reassigned_until = now + self.settings.node_timeout;
     }
 
     /// Schedules the broadcast of the epoch that BUMPEPOCH has set.
@@ -37,8 +39,8 @@ impl Cluster {
     pub(crate) fn run_repair_timers(&mut self, now: Millis) {
         self.expire_imports();
         self.forget_seized();
-        if now >= self.repair.unassigned_until {
-            self.repair.unassigned = SlotSet::default();
+        if now >= self.repair.reassigned_until {
+            self.repair.reassigned = SlotSet::default();
         }
         if self.repair.broadcast_at.take_if(|at| now >= *at).is_some() {
             self.broadcast_state(now);
@@ -58,7 +60,7 @@ impl Cluster {
         });
         let mut at_risk: SlotSet = migrating.map(|(&slot, _)| slot).collect();
         if has_other_slots {
-            at_risk = at_risk.or(&self.repair.unassigned);
+            at_risk = at_risk.or(&self.repair.reassigned);
         }
         // An atomic migration has copied all keys before it grants the slots.
         let stranded = at_risk.and(lost).without(&self.granted_up_to(u64::MAX));

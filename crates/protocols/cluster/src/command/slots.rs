@@ -33,12 +33,12 @@ fn split_timeout<'a>(request: &Request<'a>) -> Result<(Request<'a>, Option<Milli
 impl Cluster {
     pub(super) fn add_slots(&mut self, request: &Request<'_>) -> Done {
         let slots = self.unowned(&single(request)?)?;
-        Ok(self.gain(request.now, &slots))
+        Ok(self.gain(request, &slots))
     }
 
     pub(super) fn add_slot_ranges(&mut self, request: &Request<'_>) -> Done {
         let slots = self.unowned(&ranges(request, "addslotsrange")?)?;
-        Ok(self.gain(request.now, &slots))
+        Ok(self.gain(request, &slots))
     }
 
     pub(super) fn remove_slots(&mut self, request: &Request<'_>) -> CommandOutput {
@@ -101,16 +101,16 @@ impl Cluster {
         Ok(slots)
     }
 
-    fn gain(&mut self, now: Millis, slots: &SlotSet) -> Value {
+    fn gain(&mut self, request: &Request<'_>, slots: &SlotSet) -> Value {
+        self.note_reassigned(request.now, slots, request.keys);
         self.claim(slots);
         self.moves.retain(|&slot, one| !matches!(one, Move::From(_)) || !slots.contains(slot));
-        self.map_changed(now)
+        self.map_changed(request.now)
     }
 
     fn free(&mut self, request: &Request<'_>, slots: &SlotSet) -> Value {
         let own = slots.and(&self.myself.slots);
-        let with_keys = own.iter().filter(|&slot| request.keys.count(slot) > 0).collect();
-        self.note_unassigned(request.now, &with_keys);
+        self.note_reassigned(request.now, &own, request.keys);
         for node in self.nodes_mut() {
             node.slots = node.slots.without(slots);
         }

@@ -159,3 +159,17 @@ fn a_replaced_primary_rejoins_its_shard_if_another_one_takes_its_last_slot() {
         assert_eq!(machine.myself.primary(), Some(successor), "{replicas_may_move}");
     }
 }
+
+#[test]
+fn a_new_owner_retains_its_keys_if_its_epoch_is_not_the_highest() {
+    let mut net = interrupted(30);
+    net.answer(1, "bumpepoch");
+    net.run(2_000);
+    // The target has not received this epoch yet, so its own BUMPEPOCH has no effect.
+    net.answer(0, "bumpepoch");
+    claim(&mut net, 1);
+    net.run(2_000);
+    assert!(net.machine(0).own_slots().contains(7));
+    assert!(net.machine(1).take_lost(|_| false).is_empty());
+    assert_eq!(marks(&mut net, 1), format!("[7-<-{}]", net.id(0)));
+}
