@@ -59,7 +59,10 @@ impl Cluster {
             Move::From(_) => false,
         });
         let mut at_risk: SlotSet = migrating.map(|(&slot, _)| slot).collect();
-        if has_other_slots {
+        // The first slot of a new node is also its last. Unlike a promoted replica, a previous owner has further slots.
+        let is_other_shard =
+            self.node(claimant).is_some_and(|node| !node.slots.without(lost).is_empty());
+        if has_other_slots || is_other_shard {
             at_risk = at_risk.or(&self.repair.reassigned);
         }
         // An atomic migration has copied all keys before it grants the slots.

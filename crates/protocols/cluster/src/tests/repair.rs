@@ -27,6 +27,17 @@ fn claim(net: &mut Net, host: usize) {
     net.answer(host, "bumpepoch");
 }
 
+/// Makes the target the owner of slot 7, and lets the source win it back.
+fn claim_with_outdated_epoch(net: &mut Net) {
+    net.answer(1, "bumpepoch");
+    net.run(2_000);
+    // The target has not received this epoch yet, so its own BUMPEPOCH has no effect.
+    net.answer(0, "bumpepoch");
+    claim(net, 1);
+    net.run(2_000);
+    assert!(net.machine(0).own_slots().contains(7));
+}
+
 #[track_caller]
 fn assert_keys_retained(net: &mut Net, owner: usize) {
     assert!(net.machine(owner).own_slots().contains(7));
@@ -163,13 +174,19 @@ fn a_replaced_primary_rejoins_its_shard_if_another_one_takes_its_last_slot() {
 #[test]
 fn a_new_owner_retains_its_keys_if_its_epoch_is_not_the_highest() {
     let mut net = interrupted(30);
-    net.answer(1, "bumpepoch");
-    net.run(2_000);
-    // The target has not received this epoch yet, so its own BUMPEPOCH has no effect.
-    net.answer(0, "bumpepoch");
-    claim(&mut net, 1);
-    net.run(2_000);
-    assert!(net.machine(0).own_slots().contains(7));
+    claim_with_outdated_epoch(&mut net);
     assert!(net.machine(1).take_lost(|_| false).is_empty());
+    assert_eq!(marks(&mut net, 1), format!("[7-<-{}]", net.id(0)));
+}
+
+#[test]
+fn a_new_owner_retains_its_keys_if_it_loses_its_only_slot() {
+    let mut net = Net::new(2);
+    net.ok(0, "addslotsrange 0 16383");
+    net.ok(1, "meet 127.0.0.1 7000");
+    net.wait(10_000, |net| agree(net, &[0, 1]));
+    interrupt(&mut net, 30);
+    claim_with_outdated_epoch(&mut net);
+    assert!(net.machine(1).is_primary());
     assert_eq!(marks(&mut net, 1), format!("[7-<-{}]", net.id(0)));
 }
