@@ -3,6 +3,7 @@
 use crate::support::cluster;
 use crate::support::server::{Server, wait_until};
 use crate::support::standby::{OPTIONS, address, assert_refused, pair, query, run, wait};
+use base::clock;
 
 fn restart(server: Server) -> Server {
     let port = server.port.to_string();
@@ -76,7 +77,15 @@ fn a_switchover_is_refused_unless_its_source_is_the_active_region() {
 fn the_lag_behind_a_passive_source_includes_that_of_the_source() {
     let [_berlin, paris, rome] = three_regions();
     run("region switchover --timeout 60000", &[&paris]).unwrap();
-    rome.wait_for_info_that("standby_lag_ms", |lag| lag < 3_000);
+    // The switchover cuts the link of the third region, which returns to a passive source only for new writes. A lag
+    // that is shorter than the age of such a write shows that it has returned.
+    assert_eq!(query(&paris, "incr k"), "Integer(2)");
+    let written = clock::monotonic();
+    let has_returned = || {
+        query(&paris, "incr k");
+        clock::monotonic().since(written).0 > rome.info("standby_lag_ms")
+    };
+    wait_until(has_returned, || query(&rome, "info replication"));
     drop(paris);
     rome.wait_for_info_that("standby_lag_ms", |lag| lag > 3_000);
     assert_eq!(rome.info("standby_link_up"), 1);
