@@ -26,8 +26,9 @@ pub(super) struct Options {
     /// Data directory; can be moved while the group is stopped [default: redoubt-group]
     #[arg(long, value_parser = arguments::path(), default_value = "", hide_default_value = true)]
     pub(super) dir: PathBuf,
-    /// Port of the first node; node i uses PORT + i [default: 6379]
-    #[arg(long)]
+    /// Port of the first node; node i uses PORT + i [default: 6379]. The console and the
+    /// metrics of a node are on its port + 10000, or + 20000 with --cluster
+    #[arg(long, verbatim_doc_comment)]
     pub(super) port: Option<u16>,
     /// Sentinel port of the first node; node i uses PORT + i [default: 26379]
     #[arg(long, value_name = "PORT")]
