@@ -169,8 +169,9 @@ impl Cluster {
         };
         let update = |owner: &Node| {
             let mut header = self.header();
-            header.marks =
-                header.marks | MessageFlags::LOSSLESS_OWNER.when(self.is_lossless_member(owner));
+            header.marks = header.marks.without(MessageFlags::REPAIRING)
+                | MessageFlags::REPAIRING.when(self.is_repairing(owner))
+                | MessageFlags::LOSSLESS_OWNER.when(self.is_lossless_member(owner));
             let slots = self.claims_of(owner);
             Message::Full(
                 Box::new(header),

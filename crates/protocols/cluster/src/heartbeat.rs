@@ -49,6 +49,7 @@ impl Cluster {
                 | MessageFlags::DATABASES.when(self.settings.has_databases)
                 | MessageFlags::PAUSED.when(self.is_write_paused())
                 | MessageFlags::REWOUND.when(self.restart.has_rewound)
+                | MessageFlags::REPAIRING.when(self.is_repairing(&self.myself))
                 | MessageFlags::WITHHOLDS.when(!withheld.is_empty()),
         }
     }

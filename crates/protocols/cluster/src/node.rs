@@ -90,6 +90,8 @@ pub struct Node {
     pub knows_brief: bool,
     /// The node has reported that it is a member of a lossless shard.
     pub is_lossless: bool,
+    /// The node has reported that it has just assigned itself a slot in which it had keys.
+    pub is_repairing: bool,
     /// The node has reported that it claims exactly the slots of its ledger, and none is disputed or being handed over.
     pub ledger_owns: bool,
     /// The node has reported that its shard was recovered, and may still adopt slots.
@@ -179,6 +181,7 @@ impl Node {
             knows_moves: false,
             knows_brief: false,
             is_lossless: false,
+            is_repairing: false,
             ledger_owns: false,
             is_recovering: false,
             reported_slots: None,

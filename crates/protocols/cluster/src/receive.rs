@@ -7,6 +7,7 @@ use crate::action::{Action, Level, LinkId};
 use crate::links::{End, Link};
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::node::{Node, Role};
+use crate::repair::reports_repair;
 use crate::wire::{
     Address, Body, Dialect, Extension, Flags, Header, Heartbeat, Message, MessageFlags,
 };
@@ -154,6 +155,7 @@ impl Cluster {
             Body::Update { node, epoch, slots } => {
                 if let Some(owner) = self.peers.get_mut(&node) {
                     owner.is_lossless |= header.marks.has(MessageFlags::LOSSLESS_OWNER);
+                    owner.is_repairing |= reports_repair(header);
                 }
                 self.process_update(now, node, epoch, &slots);
             }
@@ -236,6 +238,7 @@ impl Cluster {
         let would = extensions.is_empty() && header.marks.has(MessageFlags::EXTENSIONS);
         peer.knows_moves = header.marks.has(MessageFlags::MOVES);
         peer.is_lossless = header.marks.has(MessageFlags::LOSSLESS);
+        peer.is_repairing = reports_repair(header);
         peer.ledger_owns = header.marks.has(MessageFlags::LEDGER_OWNS);
         peer.is_recovering = header.marks.has(MessageFlags::RECOVERING);
         peer.knows_light = header.flags.has(Flags::LIGHT);

@@ -5,6 +5,9 @@
 //! the claim arrives before the tool does, that node holds the only copy of those keys. The new owner is at the same risk:
 //! BUMPEPOCH misses an epoch that the node has not received yet, and the previous owner's claim then wins the slot back.
 //!
+//! The previous owner may no longer mark the slot as migrating, for example after `SETSLOT STABLE`. So the new owner announces
+//! with its claim that it has keys of its own in the slot ([`MessageFlags::REPAIRING`]).
+//!
 //! Such a slot is *stranded* until the driver has counted its keys ([`Cluster::resolve_stranded`]). Without keys, it is lost
 //! like any other. With keys, it is marked as importing from the new owner, so that `--cluster check` reports it and
 //! `--cluster fix` moves them.
@@ -14,15 +17,31 @@
 use crate::action::Level;
 use crate::machine::{Cluster, UnsavedChanges};
 use crate::moves::Move;
+use crate::node::Node;
 use crate::settings::KeyCounts;
 use crate::slots::SlotSet;
+use crate::wire::{Header, MessageFlags};
 use base::{Millis, NodeId};
 
-/// How long the broadcast after BUMPEPOCH waits, so that the tool reaches the previous owner first even if that node no longer
-/// marks the slot as migrating. Redis 7.0 does not broadcast it at all.
+/// How long the broadcast after BUMPEPOCH waits, so that the tool reaches the previous owner first. One that runs Redis or
+/// Valkey deletes its keys when it receives the claim. Redis 7.0 does not broadcast it at all.
 const BROADCAST_DELAY: Millis = Millis(500);
 
+/// Returns whether a message has the flag [`MessageFlags::REPAIRING`]. Other products may assign its bit another meaning.
+pub(crate) fn reports_repair(header: &Header) -> bool {
+    header.marks.has(MessageFlags::MOVES) && header.marks.has(MessageFlags::REPAIRING)
+}
+
 impl Cluster {
+    /// Returns whether `node` has recently assigned itself a slot in which it had keys.
+    pub(crate) fn is_repairing(&self, node: &Node) -> bool {
+        if node.id == self.myself.id {
+            self.myself.slots.meets(&self.repair.reassigned)
+        } else {
+            node.is_repairing
+        }
+    }
+
     /// Records that DELSLOTS removes `slots` from this node, or that ADDSLOTS assigns them to it.
     pub(crate) fn note_reassigned(&mut self, now: Millis, slots: &SlotSet, keys: &dyn KeyCounts) {
         let with_keys = slots.iter().filter(|&slot| keys.count(slot) > 0).collect();
@@ -64,6 +83,13 @@ impl Cluster {
             self.node(claimant).is_some_and(|node| !node.slots.without(lost).is_empty());
         if has_other_slots || is_other_shard {
             at_risk = at_risk.or(&self.repair.reassigned);
+        }
+        // A repairing node has only some of the keys, unless it is a promoted replica of this node.
+        let takes_for_repair = self.node(claimant).is_some_and(|node| {
+            node.is_repairing && self.shard_of(node) != self.shard_of(&self.myself)
+        });
+        if takes_for_repair {
+            at_risk = lost.clone();
         }
         // An atomic migration has copied all keys before it grants the slots.
         let stranded = at_risk.and(lost).without(&self.granted_up_to(u64::MAX));

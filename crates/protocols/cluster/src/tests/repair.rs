@@ -62,6 +62,47 @@ fn a_source_retains_its_keys_when_another_node_claims_the_migrating_slot() {
 }
 
 #[test]
+fn a_source_retains_its_keys_although_it_no_longer_marks_the_slot() {
+    for is_relayed in [false, true] {
+        let mut net = interrupted(30);
+        net.ok(0, "setslot 7 stable");
+        if is_relayed {
+            // The claim reaches the source only in the UPDATE of another node.
+            net.cut.extend([(0, 1), (1, 0)]);
+        }
+        claim(&mut net, 1);
+        net.wait(6_000, |net| !net.machine(0).own_slots().contains(7));
+        assert_keys_retained(&mut net, 1);
+    }
+}
+
+#[test]
+fn a_source_deletes_its_keys_if_the_new_owner_had_none() {
+    let mut net = interrupted(30);
+    net.ok(0, "setslot 7 stable");
+    net.hosts[1].keys.remove(&7);
+    claim(&mut net, 1);
+    net.run(2_000);
+    assert!(net.machine(0).take_lost(|_| false).contains(7));
+}
+
+#[test]
+fn a_replaced_primary_follows_a_successor_that_is_repairing() {
+    let mut net = Net::cluster(3, 3);
+    net.hosts[0].keys.insert(7, 30);
+    net.kill(0);
+    net.wait(60_000, |net| net.machine(3).is_primary() && agree(net, &[1, 2, 3, 4, 5]));
+    net.hosts[3].keys.insert(16_000, 70);
+    for line in ["delslots 16000", "addslots 16000"] {
+        net.ok(3, line);
+    }
+    net.start(0);
+    let successor = net.id(3);
+    net.wait(2_000, |net| net.machine(0).myself.primary() == Some(successor));
+    assert_eq!(marks(&mut net, 0), "");
+}
+
+#[test]
 fn the_retained_keys_survive_a_restart_and_a_failover() {
     let mut net = interrupted(30);
     let target = net.id(1);

@@ -91,10 +91,18 @@ impl MessageFlags {
     pub const RECOVERING: MessageFlags = MessageFlags(1 << 9);
     /// This PONG replies to a ping, although its sender has opened the connection. Specific to Redoubt.
     pub const REPLY: MessageFlags = MessageFlags(1 << 8);
+    /// The sender, or the node that an UPDATE message describes, has just assigned itself a slot in which it had keys.
+    /// Specific to Redoubt, and valid only together with [`MessageFlags::MOVES`].
+    pub const REPAIRING: MessageFlags = MessageFlags(1 << 7);
 
     /// Returns whether any bit of `other` is set.
     pub fn has(self, other: MessageFlags) -> bool {
         self.0 & other.0 != 0
+    }
+
+    /// Returns these flags without the bits of `other`.
+    pub fn without(self, other: MessageFlags) -> MessageFlags {
+        MessageFlags(self.0 & !other.0)
     }
 
     /// Returns these flags if the condition is true, or else no flags.
