@@ -40,8 +40,6 @@ pub const NO_REPLICA_RETRY_MS: u64 = 5_000;
 const INFO_WAIT_SHORT_MS: u64 = 300;
 /// The interval between INFO requests to a replica whose load delays the selection.
 const LOADING_POLL_PERIOD: Millis = Millis(100);
-/// How long the report of a restarted primary is valid. The primary repeats it for as long as it waits.
-const RESTART_REPORT_AGE_MAX: Millis = Millis(5_000);
 /// The downtime assumed for a primary when the actual downtime is unknown.
 const UNKNOWN_SPAN: Millis = Millis(u64::MAX);
 /// The maximum number of steps in one call. Each step advances the failover, and there are 7.
@@ -371,7 +369,7 @@ impl Sentinel {
                 .then(|| now.since(primary.role_since)),
             restarted_offset: primary
                 .restart_report
-                .filter(|report| now.since(report.received_at) <= RESTART_REPORT_AGE_MAX)
+                .filter(|report| report.is_valid(now))
                 .map(|report| report.offset),
         };
         let candidate = |&id: &InstanceId| {

@@ -18,6 +18,16 @@ pub(crate) struct RestartReport {
     pub(crate) received_at: Millis,
 }
 
+impl RestartReport {
+    /// The primary repeats its report for as long as it waits.
+    const AGE_MAX: Millis = Millis(5_000);
+
+    /// Returns whether the primary may still be waiting.
+    pub(crate) fn is_valid(self, now: Millis) -> bool {
+        now.since(self.received_at) <= Self::AGE_MAX
+    }
+}
+
 /// The maximum number of pending commands on a link. At this limit, PING and INFO are not sent.
 pub const PENDING_MAX: usize = 100;
 /// The maximum length of a cached INFO reply, in bytes.

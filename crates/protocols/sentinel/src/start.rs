@@ -88,6 +88,8 @@ pub enum Peer {
 pub struct Query {
     /// The recipient.
     pub to: Peer,
+    /// The group whose credentials the recipient accepts, once that is known.
+    pub group: Option<String>,
     /// The command and its arguments.
     pub command: Vec<String>,
 }
@@ -245,7 +247,7 @@ impl Start {
 
     /// Evaluates the replies of this round.
     fn conclude(&self) -> Result<Round, Stop> {
-        let groups = self.ask_rows(&["SENTINEL", "MASTERS"])?;
+        let groups = self.ask_rows(None, &["SENTINEL", "MASTERS"])?;
         let Some(group) = self.group_of(&groups)? else {
             let warning = (!groups.is_empty()).then(|| {
                 format!(
@@ -258,8 +260,8 @@ impl Start {
         };
         let name = field(group, "name").unwrap_or_default();
         // List the replicas first. One that is promoted during the round would otherwise be missing and not be queried.
-        let known = self.ask_rows(&["SENTINEL", "REPLICAS", name])?;
-        let others = self.ask_rows(&["SENTINEL", "SENTINELS", name])?;
+        let known = self.ask_rows(Some(name), &["SENTINEL", "REPLICAS", name])?;
+        let others = self.ask_rows(Some(name), &["SENTINEL", "SENTINELS", name])?;
         let others: Vec<_> = others.iter().filter_map(address_of).map(Peer::Sentinel).collect();
         let is_alone = known.is_empty() && others.is_empty();
         let replicas = if known.is_empty() {
@@ -274,7 +276,7 @@ impl Start {
         for sentinel in [Peer::OwnSentinel].into_iter().chain(others.clone()) {
             // The embedded sentinel has not reached this server yet, so its down state does not count.
             let is_other = sentinel != Peer::OwnSentinel;
-            let response = self.ask(sentinel, &["SENTINEL", "MASTER", name])?;
+            let response = self.ask(sentinel, Some(name), &["SENTINEL", "MASTER", name])?;
             let view = response.and_then(replies::row).and_then(|row| View::read(&row));
             missing +=
                 usize::from(is_other && view.as_ref().is_some_and(|view| view.sees_primary_down));
@@ -297,7 +299,7 @@ impl Start {
         let mut peers = Vec::new();
         for address in replicas {
             if !self.is_own(&address)? {
-                let response = self.ask(Peer::Server(address.clone()), &["INFO"])?;
+                let response = self.ask(Peer::Server(address.clone()), Some(name), &["INFO"])?;
                 peers.push((address, response.and_then(DatasetSummary::read)));
             }
         }
@@ -338,7 +340,11 @@ impl Start {
         let offset = position.map_or(0, |position| position.offset.0).to_string();
         let port = own.port.to_string();
         for sentinel in [Peer::OwnSentinel].into_iter().chain(others) {
-            self.ask(sentinel, &["SENTINEL", "REPORT-RESTART", name, &own.host, &port, &offset])?;
+            self.ask(
+                sentinel,
+                Some(name),
+                &["SENTINEL", "REPORT-RESTART", name, &own.host, &port, &offset],
+            )?;
         }
         Ok(())
     }
@@ -351,7 +357,8 @@ impl Start {
     ) -> Result<Option<BTreeSet<HostPort>>, Stop> {
         let mut replicas: Option<BTreeSet<HostPort>> = None;
         for sentinel in sentinels {
-            let response = self.ask(sentinel.clone(), &["SENTINEL", "REPLICAS", name])?;
+            let response =
+                self.ask(sentinel.clone(), Some(name), &["SENTINEL", "REPLICAS", name])?;
             if let Some(listed) = response.and_then(rows) {
                 replicas.get_or_insert_default().extend(listed.iter().filter_map(address_of));
             }
@@ -376,7 +383,7 @@ impl Start {
         let mut known = None;
         for group in groups {
             let name = field(group, "name").unwrap_or_default();
-            let replicas = self.ask_rows(&["SENTINEL", "REPLICAS", name])?;
+            let replicas = self.ask_rows(Some(name), &["SENTINEL", "REPLICAS", name])?;
             for member in replicas.iter().chain([group]).filter_map(address_of) {
                 if Some(&member) == self.configured.as_ref() {
                     return Ok(Some(group));
@@ -439,7 +446,7 @@ impl Start {
     /// Handles the result of a round that ended at `now`, measured by [`Start::waited`]. Returns `None` if another
     /// round is needed.
     fn decide(&mut self, now: Millis, round: Round) -> Option<Verdict> {
-        let unanswered = match round {
+        let (verdict, warning) = match round {
             Round::Decided(verdict, warning) => {
                 self.pending.extend(warning.map(Step::Warn));
                 return Some(verdict);
@@ -449,8 +456,21 @@ impl Start {
                 return self.wait_for_failover(now, &peer, epoch, timeout, is_marked_down);
             }
             Round::Alone => return self.wait_for_contact(now),
-            Round::NoReply | Round::ElectionPending => Verdict::Primary,
-            Round::SentinelUnavailable => Verdict::AsConfigured,
+            Round::NoReply => (
+                Verdict::Primary,
+                "Cannot compare this node's data with that of all replicas, which are unreachable or reject \
+                 the sentinel's auth-user; starting as the primary, although one may have newer data",
+            ),
+            Round::ElectionPending => (
+                Verdict::Primary,
+                "The sentinels have not completed their failover; starting as the primary, although they \
+                 may still replace this node",
+            ),
+            Round::SentinelUnavailable => (
+                Verdict::AsConfigured,
+                "Cannot get the primary from the embedded sentinel; starting in the configured \
+                 role, although another primary may already exist",
+            ),
         };
         // A peer that was ahead still is, and may be elected while it is unreachable from this server.
         let timeout = self
@@ -460,14 +480,8 @@ impl Start {
         if now.since(*self.unresponsive_since.get_or_insert(now)) < timeout {
             return None;
         }
-        if unanswered == Verdict::AsConfigured {
-            self.pending.push_back(Step::Warn(
-                "Cannot get the primary from the embedded sentinel; starting in the configured \
-                 role, although another primary may already exist"
-                    .to_owned(),
-            ));
-        }
-        Some(unanswered)
+        self.pending.push_back(Step::Warn(warning.to_owned()));
+        Some(verdict)
     }
 
     /// Returns a verdict once it is clear that no other sentinel knows the embedded one.
@@ -527,8 +541,9 @@ impl Start {
     }
 
     /// Returns the reply to a query in this round, or `None` if the peer did not reply.
-    fn ask(&self, to: Peer, command: &[&str]) -> Result<Option<&Reply>, Stop> {
-        let query = Query { to, command: command.iter().map(|&word| word.to_owned()).collect() };
+    fn ask(&self, to: Peer, group: Option<&str>, command: &[&str]) -> Result<Option<&Reply>, Stop> {
+        let command = command.iter().map(|&word| word.to_owned()).collect();
+        let query = Query { to, group: group.map(str::to_owned), command };
         match self.replies.get(&query) {
             Some(response) => Ok(response.as_ref()),
             None => Err(Stop::Missing(Step::SendQuery(query))),
@@ -537,8 +552,8 @@ impl Start {
 
     /// Returns the rows in the embedded sentinel's reply. A missing reply ends the round; it is not treated as an empty
     /// list.
-    fn ask_rows(&self, command: &[&str]) -> Result<Vec<Row>, Stop> {
-        let response = self.ask(Peer::OwnSentinel, command)?;
+    fn ask_rows(&self, group: Option<&str>, command: &[&str]) -> Result<Vec<Row>, Stop> {
+        let response = self.ask(Peer::OwnSentinel, group, command)?;
         response.and_then(rows).ok_or(Stop::Over(Round::SentinelUnavailable))
     }
 

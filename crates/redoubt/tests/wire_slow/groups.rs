@@ -5,6 +5,7 @@ use crate::support::server::{Client, Server, ask, request, wait_until};
 use harness::wire::ValueExt;
 use resp::value::Value;
 use std::net::TcpStream;
+use tempfile::TempDir;
 
 #[test]
 fn a_primary_restarted_from_an_older_snapshot_is_replaced_despite_a_higher_offset() {
@@ -51,6 +52,64 @@ fn a_primary_on_a_new_disk_accepts_no_write() {
     let empty = Server::start_in(directory, &["group.conf", "--port", &port]).unwrap();
     assert!(ask(&mut empty.connect(), "set lost 1").contains("READONLY"), "{}", empty.log());
     wait_until(|| empty.status(&["info", "keyspace"]).contains("keys=1,"), || empty.log());
+}
+
+#[test]
+fn the_startup_check_logs_in_as_the_sentinel_does() {
+    let one_password = "requirepass secret\nmasterauth secret\nsentinel auth-pass g secret";
+    let users = "requirepass secret\nmasteruser replica\nmasterauth one\n\
+        user replica on >one +psync +replconf +ping\n\
+        sentinel auth-user g sentinel\nsentinel auth-pass g two\n\
+        user sentinel on >two allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info \
+        +client|setname +client|setinfo +client|kill +script|kill +failover";
+    restart_group_with_empty_primary(one_password);
+    restart_group_with_empty_primary(&format!("{one_password}\nsentinel-requirepass other"));
+    restart_group_with_empty_primary(users);
+    restart_group_with_empty_primary(&format!("{users}\nsentinel-open-discovery no"));
+}
+
+/// Restarts a group whose `default` user has the password `secret`, and whose primary loses its disk meanwhile.
+fn restart_group_with_empty_primary(access: &str) {
+    let [primary_port, replica_port, primary_sentinel, replica_sentinel] =
+        [(); 4].map(|()| ports::free(1).unwrap().to_string());
+    let start = |directory: TempDir, port: &str, sentinel: &str, role: &[&str], down_after: u64| {
+        let text = format!(
+            "sentinel monitor g 127.0.0.1 {primary_port} 2\nsentinel down-after-milliseconds g {down_after}\n{access}\n"
+        );
+        std::fs::write(directory.path().join("group.conf"), text).unwrap();
+        let address = ["group.conf", "--port", port, "--sentinel-port", sentinel];
+        let common = ["--requirepass", "secret", "--repl-diskless-sync-delay", "0"];
+        Server::start_in(directory, &[&address, &common[..], role].concat()).unwrap()
+    };
+    let start_primary = |down_after| {
+        start(tempfile::tempdir().unwrap(), &primary_port, &primary_sentinel, &[], down_after)
+    };
+    let follow = ["--replicaof", "127.0.0.1", &primary_port];
+    let start_replica = |directory, down_after| {
+        start(directory, &replica_port, &replica_sentinel, &follow, down_after)
+    };
+    let log_in = |server: &Server| {
+        let mut client = server.connect();
+        assert_eq!(ask(&mut client, "auth secret"), "OK");
+        client
+    };
+
+    let primary = start_primary(30_000);
+    let replica = start_replica(tempfile::tempdir().unwrap(), 30_000);
+    let mut client = log_in(&primary);
+    assert_eq!(ask(&mut client, "set replicated 1"), "OK");
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+    replica.wait_for_log("+slave ");
+    replica.wait_for_log("+sentinel ");
+    assert_eq!(ask(&mut log_in(&replica), "save"), "OK");
+    let directory = replica.kill();
+    primary.kill();
+
+    let replica = start_replica(directory, 2_000);
+    let empty = start_primary(2_000);
+    assert!(empty.log().contains("has newer data than this node"), "{}", empty.log());
+    assert!(replica.log().contains("has restarted at offset 0"), "{}", replica.log());
+    empty.wait_for_log("1 keys loaded");
 }
 
 #[test]

@@ -203,6 +203,7 @@ pub(crate) struct Handle {
     signal: Signal,
     switchover: Sender<SwitchoverRequest>,
     addresses: Vec<SocketAddr>,
+    initial_config: Config,
 }
 
 /// A server's request for a switchover before shutdown. It is dropped when the switchover has finished or is
@@ -243,6 +244,11 @@ impl Handle {
     /// Returns the listening addresses.
     pub(crate) fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
+    }
+
+    /// Returns the configuration with which the sentinel has started, including its saved state.
+    pub(crate) fn initial_config(&self) -> &Config {
+        &self.initial_config
     }
 
     /// Returns whether the thread has exited.
@@ -290,10 +296,10 @@ pub(crate) fn start(options: Options) -> Result<Handle, StartError> {
         let signal = signal.clone();
         fence.set_sentinel_waker(Box::new(move || signal.wake()));
     }
-    let driver = Driver::new(options, config, file, signal.clone(), requests)?;
+    let driver = Driver::new(options, config.clone(), file, signal.clone(), requests)?;
     let addresses = driver.addresses();
     let thread = thread::spawn("sentinel", OnPanic::ExitProcess, move || driver.run())?;
-    Ok(Handle { thread, signal, switchover, addresses })
+    Ok(Handle { thread, signal, switchover, addresses, initial_config: config })
 }
 
 /// Reads the state and the users as [`start`] does, and changes nothing.

@@ -97,7 +97,16 @@ impl Sentinel {
         // A report that crosses a failover does not describe the new primary.
         let is_primary = self.is_same(&self.at(primary).address, &address);
         if is_primary {
-            self.at_mut(primary).restart_report = Some(RestartReport { offset, received_at: now });
+            let report = RestartReport { offset, received_at: now };
+            let previous = self.at_mut(primary).restart_report.replace(report);
+            if previous.is_none_or(|previous| !previous.is_valid(now)) {
+                let text = format!(
+                    "Received a report that the primary {} has restarted at offset {offset}; a failover \
+                     does not wait for it to return with more data",
+                    self.at(primary).address
+                );
+                self.log(Level::Notice, text);
+            }
         }
         Ok(Reply::Integer(is_primary.into()))
     }

@@ -431,6 +431,7 @@ fn unresponsive_peers_time_out() {
         assert_eq!(start.decide(Millis(0), silence.clone()), None);
         assert_eq!(start.decide(Millis(2_999), silence.clone()), None);
         assert_eq!(start.decide(Millis(3_000), silence), Some(verdict));
+        assert!(matches!(start.pending.pop_front(), Some(Step::Warn(_))));
     }
 }
 

@@ -6,12 +6,12 @@
 mod own;
 
 use crate::sentinel::from_value;
-use ::sentinel::Reply;
 use ::sentinel::start::{Peer, Query, REPLY_TIMEOUT, Start, Step, Verdict};
+use ::sentinel::{Config, Reply};
 use base::HostPort;
+use client::Client;
 use client::tls::Connector;
-use client::{Client, ClientError};
-use conf::Settings;
+use conf::{OpenDiscovery, Settings};
 use own::OwnAddresses;
 pub use own::interfaces;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -30,33 +30,74 @@ pub(crate) struct EmbeddedSentinel {
     pub(crate) encryption: Option<Connector>,
 }
 
+/// A user and a password. An empty user is `default`, and an empty password means no login.
+#[derive(Default)]
+struct Credentials {
+    user: Vec<u8>,
+    password: Vec<u8>,
+}
+
 impl EmbeddedSentinel {
-    /// Connects to the embedded sentinel. Returns `None` if it does not respond.
+    /// Connects to the embedded sentinel for discovery. Returns `None` if it does not respond.
     pub(crate) fn connect(&self) -> Option<Client> {
-        let mut addresses = self.addresses.iter().map(|&address| reachable(address));
-        addresses.find_map(|address| self.connect_to(&address))
+        self.connect_to(&Peer::OwnSentinel, &self.discovery_credentials())
     }
 
-    /// Connects to a sentinel of the group.
-    fn connect_to(&self, address: &HostPort) -> Option<Client> {
+    fn connect_to(&self, peer: &Peer, credentials: &Credentials) -> Option<Client> {
+        let connect = |address: &HostPort| connect(address, self.encryption.as_ref(), credentials);
+        match peer {
+            Peer::OwnSentinel => self.addresses.iter().find_map(|&own| connect(&reachable(own))),
+            Peer::Sentinel(address) | Peer::Server(address) => connect(address),
+        }
+    }
+
+    fn replication_credentials(&self) -> Credentials {
+        Credentials {
+            user: self.settings.masteruser.string().into(),
+            password: self.settings.masterauth.string().into(),
+        }
+    }
+
+    /// Returns credentials that suffice to list the groups of the embedded sentinel.
+    fn discovery_credentials(&self) -> Credentials {
         let settings = &self.settings;
-        let (user, password) = match settings.sentinel_requirepass.string() {
-            // The sentinels require a user of their servers.
-            own if own.is_empty()
-                && settings.sentinel_open_discovery.get() == conf::OpenDiscovery::No =>
-            {
-                (settings.masteruser.string(), settings.masterauth.string())
-            }
-            own => (String::new(), own),
+        let password = settings.sentinel_requirepass.string();
+        if password.is_empty() && settings.sentinel_open_discovery.get() == OpenDiscovery::No {
+            // The sentinel accepts any user of its server.
+            return self.replication_credentials();
+        }
+        Credentials { user: Vec::new(), password: password.into() }
+    }
+
+    /// Returns the credentials for `query`, which are those that the sentinel itself uses for that recipient. `masteruser`
+    /// may lack the permissions for INFO and for `SENTINEL REPORT-RESTART`.
+    fn credentials(&self, config: &Config, query: &Query) -> Credentials {
+        let group = query.group.as_ref().and_then(|name| config.groups.get(name));
+        let Some(group) = group else { return self.discovery_credentials() };
+        let of_group = Credentials {
+            user: group.settings.auth_user.clone(),
+            password: group.settings.auth_pass.clone(),
         };
-        connect(address, self.encryption.as_ref(), &user, &password)
+        let has_own_password = !self.settings.sentinel_requirepass.string().is_empty();
+        match query.to {
+            Peer::Server(_) => of_group,
+            Peer::Sentinel(_) if !config.settings.sentinel_pass.is_empty() => Credentials {
+                user: config.settings.sentinel_user.clone(),
+                password: config.settings.sentinel_pass.clone(),
+            },
+            _ if has_own_password => self.discovery_credentials(),
+            // A sentinel without a password of its own accepts the users of its server.
+            _ => of_group,
+        }
     }
 }
 
-/// Performs the steps of `start` until this node's role is determined. `listen` lets clients connect.
+/// Performs the steps of `start` until this node's role is determined. `config` is that of the embedded sentinel, and
+/// `listen` lets clients connect.
 pub(crate) fn ask(
     settings: &Settings,
     embedded: &EmbeddedSentinel,
+    config: &Config,
     mut start: Start,
     listen: impl Fn(),
 ) -> Verdict {
@@ -64,7 +105,7 @@ pub(crate) fn ask(
         let now = base::clock::monotonic();
         match start.next(now) {
             Step::SendQuery(question) => {
-                let answer = answer(settings, embedded, &question);
+                let answer = answer(embedded, config, &question);
                 start.handle_reply(question, answer);
             }
             Step::LookUp(address) => {
@@ -80,18 +121,17 @@ pub(crate) fn ask(
     }
 }
 
-fn answer(settings: &Settings, embedded: &EmbeddedSentinel, question: &Query) -> Option<Reply> {
-    let connect = |address: &HostPort, user: &str, password: &str| {
-        connect(address, embedded.encryption.as_ref(), user, password)
+fn answer(embedded: &EmbeddedSentinel, config: &Config, query: &Query) -> Option<Reply> {
+    let send = |credentials: Credentials| {
+        let mut client = embedded.connect_to(&query.to, &credentials)?;
+        client.call(&query.command).ok().map(from_value)
     };
-    let mut client = match &question.to {
-        Peer::OwnSentinel => embedded.connect(),
-        Peer::Sentinel(address) => embedded.connect_to(address),
-        Peer::Server(address) => {
-            connect(address, &settings.masteruser.string(), &settings.masterauth.string())
-        }
-    }?;
-    client.call(&question.command).ok().map(from_value)
+    match (send(embedded.credentials(config, query))?, &query.to) {
+        // The sentinel's saved password is outdated if it was changed while this node was down.
+        (Reply::Error(_), Peer::Server(_)) => send(embedded.replication_credentials()),
+        (Reply::Error(_), _) => send(embedded.discovery_credentials()),
+        (reply, _) => Some(reply),
+    }
 }
 
 /// Returns whether `address` refers to this node.
@@ -112,19 +152,18 @@ pub(super) fn reachable(address: SocketAddr) -> HostPort {
 fn connect(
     address: &HostPort,
     encryption: Option<&Connector>,
-    user: &str,
-    password: &str,
+    credentials: &Credentials,
 ) -> Option<Client> {
+    let Credentials { user, password } = credentials;
     let target = client::Address::Tcp(address.clone());
     let encryption = encryption.map(|connector| (connector, None));
     let timeout = Duration::from_millis(REPLY_TIMEOUT.0);
     let mut client = Client::connect_over(&target, timeout, encryption).ok()?;
     if !password.is_empty() {
-        match client.log_in((!user.is_empty()).then_some(user), password) {
-            // A sentinel that rejects the password may still serve discovery; otherwise the query fails.
-            Ok(()) | Err(ClientError::Refused(_)) => {}
-            Err(_) => return None,
-        }
+        let mut command = vec![&b"AUTH"[..], user, password];
+        command.retain(|word| !word.is_empty());
+        // The reply is ignored. A peer that rejects the password may still serve the query; otherwise that fails.
+        client.call(&command).ok()?;
     }
     Some(client)
 }
@@ -160,7 +199,7 @@ mod tests {
         };
         let mut start = Start::new(DatasetHeader::default(), RunId::zero(), 0, None);
         start.assume_new_group();
-        let verdict = ask(&settings, &embedded, start, || {});
+        let verdict = ask(&settings, &embedded, handle.initial_config(), start, || {});
         handle.stop();
         verdict
     }

@@ -245,7 +245,7 @@ fn ask_sentinels(
     }
     // The caller listens again after the verdict, and reports an error then.
     let listen = || _ = listeners.listen(&ready.settings);
-    let verdict = guard::ask(&ready.settings, &embedded, check, listen);
+    let verdict = guard::ask(&ready.settings, &embedded, sentinel.initial_config(), check, listen);
     Ok((Some(found), verdict))
 }
 
