@@ -1,8 +1,8 @@
 //! `cargo xtask test` runs all tests and short runs of the main suites; `cargo xtask soak` runs the rest.
 //!
 //! Tests mostly wait, while compilers and the simulator are CPU-bound. So the release build runs at the lowest priority
-//! during the unit and integration tests, and clippy and the simulator run during the suites. A failure does not stop
-//! the run.
+//! during the unit and integration tests, and clippy and the simulator run during the tests of that build. A failure
+//! does not stop the run.
 
 use crate::suites::{self, Suite};
 use crate::tidy;
@@ -11,7 +11,7 @@ use harness::build::{self, TestBinary};
 use harness::failure::{Failure, Outcome, ensure};
 use harness::jobs::{self, Job, Report};
 use harness::verdicts::Verdicts;
-use harness::{parallel, run, setup};
+use harness::{parallel, run, setup, variant};
 use std::path::PathBuf;
 use std::{env, thread};
 
@@ -60,6 +60,9 @@ pub fn test(skip_quick: bool) -> Outcome {
         .map(drop)
     });
     verdicts.step("audit", |verdicts| crate::audit::check(verdicts, false));
+    // Unoptimized servers would keep the cores busy throughout the slow wire tests, and leave no time for the builds.
+    let (slow_wire_tests, tests): (Vec<_>, Vec<_>) =
+        tests.into_iter().partition(TestBinary::is_slow_wire);
     let mut is_released = false;
     verdicts.step("unit and integration tests, release build", |verdicts| {
         let release = Job::background("release build", "cargo", &build::RELEASE);
@@ -70,7 +73,7 @@ pub fn test(skip_quick: bool) -> Outcome {
         })?;
         Ok(())
     });
-    verdicts.step("suites, simulator, clippy", |verdicts| {
+    verdicts.step("slow wire tests, suites, simulator, clippy", |verdicts| {
         ensure(is_released, || "not run because the release build failed".to_owned())?;
         let mut background = vec![Job::background("simulator", &xtask, &["simulate", "--short"])];
         match tidy::component("clippy") {
@@ -81,6 +84,10 @@ pub fn test(skip_quick: bool) -> Outcome {
         }
         let jobs = suites::SHORT.iter().map(|suite| suite.job()).collect::<Outcome<_>>()?;
         with_background(background, verdicts, |verdicts| {
+            for mut job in slow_wire_tests.iter().map(TestBinary::job) {
+                job.command.env(variant::PROGRAM, build::release_server());
+                job.run().record(verdicts);
+            }
             for suite in suites::SHORT_SERIAL {
                 suite.job()?.run().record(verdicts);
             }

@@ -41,7 +41,7 @@ pub struct Arguments {
     /// The number of runs of the state machine of active-active replication
     #[arg(long, default_value_t = 500)]
     regions: u64,
-    /// Omit the mutations of `--deployments`, which take several times as long as all other runs
+    /// Omit the mutations of `--deployments` and `--active-regions`, which take several times as long as all other runs
     #[arg(long)]
     short: bool,
     /// Build with the profile `checked`, which also checks lock ranks, overflows and debug assertions
@@ -84,7 +84,8 @@ pub fn task(arguments: Arguments) -> Outcome {
         subjects.extend(PASSIVE_REGIONS.map(|subject| (subject, passive_regions)));
     }
     for (subject, count) in subjects.into_iter().filter(|&(_, count)| count > 0) {
-        if !(short && subject == DEPLOYMENTS || PASSIVE_REGIONS.contains(&subject)) {
+        let runs_server = subject.starts_with("deployments");
+        if !(short && runs_server || PASSIVE_REGIONS.contains(&subject)) {
             runs.push(format!("{subject} --runs {} --mutations", count.max(MUTATION_RUNS)));
         }
         let size = count.div_ceil(parallel::cores() as u64);

@@ -5,7 +5,7 @@
 
 use harness::failure::Outcome;
 use harness::jobs::Job;
-use harness::workspace;
+use harness::{build, workspace};
 use std::env;
 
 /// The placeholder for the path of the release build in the arguments of a suite.
@@ -222,7 +222,7 @@ impl Suite {
     /// # Errors
     /// Returns an error if the path of this executable is unknown.
     pub fn job(self) -> Outcome<Job> {
-        let server = workspace::target().join("release/redoubt").display().to_string();
+        let server = build::release_server().display().to_string();
         let arguments = self.arguments.split(' ');
         let arguments: Vec<_> =
             arguments.map(|word| if word == SERVER { &server } else { word }).collect();

@@ -164,7 +164,7 @@ impl VariantRun {
             return Ok(workspace::target().join("package/redoubt"));
         }
         run::loudly("cargo", &build::RELEASE)?;
-        Ok(workspace::target().join("release/redoubt"))
+        Ok(build::release_server())
     }
 }
 

@@ -145,7 +145,7 @@ pub fn runnable(target: &str, program: &Path) -> Outcome<PathBuf> {
         return Ok(program.to_path_buf());
     }
     Program::redoubt()?;
-    Ok(workspace::target().join("release/redoubt"))
+    Ok(harness::build::release_server())
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ impl Source {
             Source::Benchmark(benchmark) => {
                 let mut programs = benchmark.programs(subject)?;
                 if has_baseline {
-                    let path = workspace::target().join("release/redoubt");
+                    let path = build::release_server();
                     programs.push((BASELINE_LABEL.to_owned(), Program::at(Kind::Redoubt, &path)?));
                 }
                 (benchmark.execute(&programs, size, "", &mut Verdicts::default())?, Ok(()))

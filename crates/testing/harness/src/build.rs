@@ -42,6 +42,11 @@ pub fn binaries() -> Outcome<PathBuf> {
     Ok(workspace::target().join("debug"))
 }
 
+/// Returns the path of the server that [`RELEASE`] builds.
+pub fn release_server() -> PathBuf {
+    workspace::target().join("release/redoubt")
+}
+
 /// Builds the development binaries and all tests, and returns the tests with those that start servers first.
 ///
 /// # Errors
@@ -116,6 +121,11 @@ impl TestBinary {
     /// Returns whether the binary contains wire tests, with any I/O backend.
     pub fn is_wire(&self) -> bool {
         self.target.starts_with("wire")
+    }
+
+    /// Returns whether the binary contains the slow wire tests.
+    pub fn is_slow_wire(&self) -> bool {
+        self.target == "wire_slow"
     }
 
     fn name(&self) -> String {

@@ -2,7 +2,7 @@
 
 use crate::failure::{Outcome, ensure};
 use crate::setup::redis::Redis;
-use crate::{build, run, workspace};
+use crate::{build, run};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -66,7 +66,7 @@ impl Program {
     /// Returns an error if the build fails.
     pub fn redoubt() -> Outcome<Program> {
         run::loudly("cargo", &build::RELEASE)?;
-        Program::at(Kind::Redoubt, &workspace::target().join("release/redoubt"))
+        Program::at(Kind::Redoubt, &build::release_server())
     }
 
     /// Returns the program at `path`.
