@@ -6,8 +6,9 @@ use engine::context::Outcome;
 
 /// The number of names per request. A linear search for each name would take billions of steps.
 const NAMES: usize = 50_000;
-/// A time limit above what any case takes on a busy host, and below the cost of a search per name.
-const ENOUGH_MS: u64 = 3_000;
+/// The limit for the CPU time of a request, as a multiple of that of adding the names to a set. A search per name costs several
+/// times more.
+const RELATIVE_COST_MAX: u64 = 30;
 
 /// The names in a request.
 #[derive(Clone, Copy)]
@@ -61,15 +62,17 @@ fn the_cost_of_many_names_is_in_proportion() {
         server.line("xgroup create stream group 0");
         let mut run = |words: &[Vec<u8>]| {
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            server.run(&words)
+            let began = base::clock::thread_cpu_us();
+            let (reply, _) = server.run(&words);
+            (reply, base::clock::thread_cpu_us() - began)
         };
-        run(&Each("m").request("sadd set", ""));
-        let request = names.request(words, tail);
-        let began = base::clock::thread_cpu_us();
-        let (reply, _) = run(&request);
-        let took = (base::clock::thread_cpu_us() - began) / 1000;
+        let (_, baseline_us) = run(&Each("m").request("sadd set", ""));
+        let (reply, cost_us) = run(&names.request(words, tail));
         assert!(!reply.starts_with(b"-"), "{words}: {}", String::from_utf8_lossy(&reply));
-        assert!(took < ENOUGH_MS, "{words} with {NAMES} names takes {took} ms");
+        assert!(
+            cost_us < RELATIVE_COST_MAX * baseline_us,
+            "{words} takes {cost_us} µs, and SADD {baseline_us} µs"
+        );
     }
 }
 
