@@ -75,7 +75,8 @@ pub fn test(skip_quick: bool) -> Outcome {
     });
     verdicts.step("slow wire tests, suites, simulator, clippy", |verdicts| {
         ensure(is_released, || "not run because the release build failed".to_owned())?;
-        let mut background = vec![Job::background("simulator", &xtask, &["simulate", "--short"])];
+        let simulation = ["simulate", "--short", "--regions", "100"];
+        let mut background = vec![Job::background("simulator", &xtask, &simulation)];
         match tidy::component("clippy") {
             Ok(()) => background.extend(
                 build::CLIPPY.map(|(name, arguments)| Job::background(name, "cargo", &arguments)),
