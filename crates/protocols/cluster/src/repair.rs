@@ -5,12 +5,12 @@
 //! the claim arrives before the tool does, that node holds the only copy of those keys. The new owner is at the same risk:
 //! BUMPEPOCH misses an epoch that the node has not received yet, and the previous owner's claim then wins the slot back.
 //!
-//! The previous owner may no longer mark the slot as migrating, for example after `SETSLOT STABLE`. So the new owner announces
-//! with its claim that it has keys of its own in the slot ([`MessageFlags::REPAIRING`]).
-//!
 //! Such a slot is *stranded* until the driver has counted its keys ([`Cluster::resolve_stranded`]). Without keys, it is lost
 //! like any other. With keys, it is marked as importing from the new owner, so that `--cluster check` reports it and
 //! `--cluster fix` moves them.
+//!
+//! The previous owner may no longer mark the slot as migrating, for example after `SETSLOT STABLE`. So the new owner announces
+//! with its claim that it has keys of its own in the slot ([`MessageFlags::REPAIRING`]).
 //!
 //! Invariant: a stranded slot is in neither `lost` nor `left`, so its keys also survive a restart.
 

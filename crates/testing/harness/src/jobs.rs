@@ -14,7 +14,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 
 /// The timeout for a job. A release build in the background of other jobs takes longest.
-const LIMIT_MS: u64 = 60 * 60_000;
+const LIMIT_MS: u64 = 45 * 60_000;
 
 /// A named command.
 pub struct Job {
