@@ -248,9 +248,10 @@ impl Cluster {
         self.unclaimed = unclaimed.without(&taken).or(&given_up).or(&withheld);
         self.close_grants();
         // The keys of a lost slot are deleted, unless a key-by-key migration may have left their only copy on this
-        // node. This must precede the removal of the migrations below, which `strand` reads.
+        // node. This must precede the removal of the migrations below, which `slots_at_risk` reads.
         let reopened = self.reopen_imports(now, claimant, &lost);
-        let stranded = self.strand(claimant, &lost.without(&reopened)).or(&reopened);
+        let at_risk = self.slots_at_risk(claimant, &lost.without(&reopened));
+        let stranded = self.strand(&at_risk).or(&reopened);
         self.mark_seized(&lost.without(&stranded));
         self.end_taken_over();
         self.redirect_imports(claimant, &taken);
@@ -282,8 +283,8 @@ impl Cluster {
             self.lose_slots(&lost.without(&stranded));
             self.take_abandoned(now, claimant, &given_up);
         } else {
-            // A replica leaves the deletion to its primary, and only records that any keys in these slots are stale.
-            self.left = self.left.or(&lost);
+            // A replica leaves the deletion to its primary, and only records the slots in which any keys are stale.
+            self.left = self.left.or(&lost.without(&at_risk));
         }
     }
 

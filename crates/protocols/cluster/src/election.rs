@@ -343,8 +343,11 @@ impl Cluster {
         self.left = self.left.without(&self.myself.slots);
         // Keys that are being migrated key by key are not stale.
         let coming = self.moves.keys().copied().collect();
-        self.lost = self.lost.or(&self.left.without(&coming));
+        let stale = self.left.without(&coming);
+        self.lost = self.lost.or(&stale);
         self.myself.takes_replicas = true;
         self.lead(now);
+        // The former primary may have failed before it saved a copy of these keys.
+        self.mark_seized(&stale);
     }
 }

@@ -259,25 +259,15 @@ impl Cluster {
         // The process may have exited before it saved a copy of these keys.
         self.mark_seized(&strange.and(&self.left));
         for slot in strange.without(&self.left).iter() {
-            let owner = self.peers.values().find(|peer| peer.slots.contains(slot));
-            if let Some(owner) = owner.map(|owner| owner.id) {
-                self.log(
-                    Level::Notice,
-                    format!(
-                        "Marking slot {slot} as importing: it belongs to another node, but this \
-                         node has keys in it"
-                    ),
-                );
-                self.moves.insert(slot, Move::From(owner));
-            } else {
+            if !self.import_from_owner(slot) {
                 self.log(
                     Level::Notice,
                     format!("Claiming slot {slot}: it has no owner, and this node has keys in it"),
                 );
                 self.myself.slots.insert(slot);
+                self.changed(UnsavedChanges::Critical);
+                self.role_changed();
             }
-            self.changed(UnsavedChanges::Critical);
-            self.role_changed();
         }
         self.finish();
     }

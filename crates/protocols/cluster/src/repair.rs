@@ -12,7 +12,8 @@
 //! The previous owner may no longer mark the slot as migrating, for example after `SETSLOT STABLE`. So the new owner announces
 //! with its claim that it has keys of its own in the slot ([`MessageFlags::REPAIRING`]).
 //!
-//! Invariant: a stranded slot is in neither `lost` nor `left`, so its keys also survive a restart.
+//! Invariant: a stranded slot is in neither `lost` nor `left`, on the replicas too, so its keys also survive a restart and a
+//! failover.
 
 use crate::action::Level;
 use crate::machine::{Cluster, UnsavedChanges};
@@ -66,13 +67,13 @@ impl Cluster {
         }
     }
 
-    /// Marks as stranded the `lost` slots for which `claimant` may be missing keys, and returns them.
-    pub(crate) fn strand(&mut self, claimant: NodeId, lost: &SlotSet) -> SlotSet {
-        if lost.is_empty() || !self.myself.is_primary() {
+    /// Returns those of the slots that this node's shard has `lost` for which `claimant` may be missing keys.
+    pub(crate) fn slots_at_risk(&self, claimant: NodeId, lost: &SlotSet) -> SlotSet {
+        if lost.is_empty() {
             return SlotSet::default();
         }
         // A node that takes all remaining slots, and is not their target, is a promoted replica with all keys.
-        let has_other_slots = !self.myself.slots.is_empty();
+        let has_other_slots = self.my_primary().is_some_and(|primary| !primary.slots.is_empty());
         let migrating = self.moves.iter().filter(|(_, one)| match one {
             Move::To(target) => has_other_slots || *target == claimant,
             Move::From(_) => false,
@@ -92,9 +93,31 @@ impl Cluster {
             at_risk = lost.clone();
         }
         // An atomic migration has copied all keys before it grants the slots.
-        let stranded = at_risk.and(lost).without(&self.granted_up_to(u64::MAX));
-        self.repair.stranded = self.repair.stranded.or(&stranded);
-        stranded
+        at_risk.and(lost).without(&self.granted_up_to(u64::MAX))
+    }
+
+    /// Marks the slots `at_risk` as stranded if this node is a primary, and returns those that it has marked.
+    pub(crate) fn strand(&mut self, at_risk: &SlotSet) -> SlotSet {
+        if !self.myself.is_primary() {
+            return SlotSet::default();
+        }
+        self.repair.stranded = self.repair.stranded.or(at_risk);
+        at_risk.clone()
+    }
+
+    /// Marks `slot`, in which this node has keys that are not known to be stale, as importing from its owner. Returns false if
+    /// no other node owns it.
+    pub(crate) fn import_from_owner(&mut self, slot: u16) -> bool {
+        let owner = self.peers.values().find(|peer| peer.slots.contains(slot));
+        let Some(owner) = owner.map(|owner| owner.id) else { return false };
+        let text = format!(
+            "Marking slot {slot} as importing: it belongs to another node, but this node has keys in it"
+        );
+        self.log(Level::Notice, text);
+        self.moves.insert(slot, Move::From(owner));
+        self.changed(UnsavedChanges::Critical);
+        self.role_changed();
+        true
     }
 
     /// Decides what happens to the stranded slots. The driver calls this once the server no longer accepts writes to them.

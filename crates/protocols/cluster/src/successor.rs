@@ -42,8 +42,12 @@ impl Cluster {
                 _ => None,
             });
         let moves = moves.unwrap_or_default();
-        if self.moves != moves {
+        // The primary retains the keys of these slots, and may unmark them with `SETSLOT STABLE` before a failover.
+        let importing = moves.iter().filter(|(_, one)| matches!(one, Move::From(_)));
+        let importing: SlotSet = importing.map(|(&slot, _)| slot).collect();
+        if self.moves != moves || self.left.meets(&importing) {
             self.moves = moves;
+            self.left = self.left.without(&importing);
             self.changed(UnsavedChanges::Recoverable);
             self.role_changed();
         }

@@ -507,6 +507,10 @@ impl Cluster {
         // Keys that are being migrated key by key are not stale.
         let kept = self.moves.keys().copied().collect::<SlotSet>().or(&self.myself.slots);
         self.lose_slots(&void.and(found).without(&kept));
+        // This node may have the only copy of any other keys, which `--cluster fix` finds only in an open slot.
+        for slot in found.without(&kept).without(&self.left).iter() {
+            self.import_from_owner(slot);
+        }
         let own = staged.and(&self.myself.slots);
         self.own_unpublished(&own);
         self.transfers.drop_arrived(&staged.without(&own));

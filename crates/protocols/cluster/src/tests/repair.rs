@@ -2,6 +2,7 @@
 
 use super::net::Net;
 use super::{agree, marks};
+use crate::SlotSet;
 
 /// A cluster in which the migration of slot 7 from node 0 to node 1 was interrupted.
 fn interrupted(keys_at_source: usize) -> Net {
@@ -199,7 +200,7 @@ fn a_replaced_primary_rejoins_its_shard_if_another_one_takes_its_last_slot() {
         let now = net.now;
         let successor = net.id(3);
         let other = net.id(1);
-        let moved: crate::SlotSet = [7].into_iter().collect();
+        let moved: SlotSet = [7].into_iter().collect();
         let others = net.machine(1).own_slots().or(&moved);
         net.kill(0);
         net.cut.extend((1..6).map(|host| (0, host)));
@@ -230,4 +231,51 @@ fn a_new_owner_retains_its_keys_if_it_loses_its_only_slot() {
     claim_with_outdated_epoch(&mut net);
     assert!(net.machine(1).is_primary());
     assert_eq!(marks(&mut net, 1), format!("[7-<-{}]", net.id(0)));
+}
+
+/// Promotes the replica of node 0, which has keys of slot 7, and checks that it imports that slot from node 1.
+#[track_caller]
+fn assert_successor_retains_keys(net: &mut Net) {
+    net.kill(0);
+    net.wait(60_000, |net| net.machine(3).is_primary());
+    let now = net.now;
+    net.machine(3).handle_promoted(now, &[7].into_iter().collect(), &SlotSet::default());
+    assert!(net.machine(3).take_lost(|_| false).is_empty());
+    assert_eq!(marks(net, 3), format!("[7-<-{}]", net.id(1)));
+}
+
+#[test]
+fn a_promoted_replica_retains_the_keys_that_its_primary_no_longer_marks() {
+    let mut net = interrupted(30);
+    let target = net.id(1);
+    net.ok(1, &format!("setslot 7 node {target}"));
+    net.run(2_000);
+    net.ok(0, "setslot 7 stable");
+    net.run(2_000);
+    assert_successor_retains_keys(&mut net);
+}
+
+#[test]
+fn a_promoted_replica_retains_the_keys_of_a_slot_that_its_primary_was_importing_again() {
+    let mut net = Net::cluster(3, 3);
+    claim(&mut net, 1);
+    net.run(2_000);
+    assert_eq!(net.machine(0).take_lost(|_| false).to_string(), "7");
+    let owner = net.id(1);
+    net.ok(0, &format!("setslot 7 importing {owner}"));
+    net.run(2_000);
+    net.ok(0, "setslot 7 stable");
+    net.run(2_000);
+    assert_successor_retains_keys(&mut net);
+}
+
+#[test]
+fn a_promoted_replica_retains_the_keys_of_a_migrating_slot_that_was_taken_from_its_failed_primary()
+{
+    let mut net = interrupted(30);
+    net.run(2_000);
+    net.cut.extend((1..6).flat_map(|host| [(0, host), (host, 0)]));
+    let target = net.id(1);
+    net.ok(1, &format!("setslot 7 node {target}"));
+    assert_successor_retains_keys(&mut net);
 }

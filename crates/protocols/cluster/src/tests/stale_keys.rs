@@ -63,3 +63,13 @@ fn a_slot_that_is_lost_without_a_migration_is_seized() {
     net.machine(0).handle_loaded(&lost);
     assert_eq!(net.machine(0).take_seized(&lost).to_string(), "7");
 }
+
+#[test]
+fn a_promoted_replica_saves_the_keys_that_its_primary_has_not_deleted() {
+    let mut net = Net::cluster(3, 3);
+    lose_slot(&mut net);
+    net.kill(0);
+    net.wait(60_000, |net| net.machine(3).is_primary());
+    let lost = net.machine(3).take_lost(|_| false);
+    assert_eq!(net.machine(3).take_seized(&lost).to_string(), "7");
+}
