@@ -309,6 +309,12 @@ impl Replica {
         self.holds_data = holds_data;
     }
 
+    /// Restarts the period in which full syncs from a suspect primary are refused, if it has begun. The period gives a
+    /// failover time to happen, so the driver calls this while one is outstanding.
+    pub fn prolong_refusal(&mut self, now: Millis) {
+        self.refused_since = self.refused_since.map(|_| now);
+    }
+
     /// Sets the checksums of the local stream, in response to [`Action::Connect`]. Each covers a range that ends at the
     /// offset from which the next PSYNC resumes. At most 4 are used.
     pub fn set_checksums(&mut self, mut checksums: Vec<StreamChecksum>) {

@@ -654,6 +654,16 @@ fn partial_resync_ends_a_refusal() {
 }
 
 #[test]
+fn a_prolonged_refusal_lasts_another_period() {
+    let mut harness = resumed_without_keys();
+    let empty = format!("+FULLRESYNC {REPLID} 0\r\n$3\r\n");
+    assert!(is_refused_at(&mut harness, 1_000, &empty));
+    harness.machine.prolong_refusal(Millis(9_000));
+    assert!(is_refused_at(&mut harness, 18_000, &empty));
+    assert!(!is_refused_at(&mut harness, 20_000, &empty));
+}
+
+#[test]
 fn new_primary_that_lost_its_data_does_not_empty_unsynced_replicas() {
     let scratch = " redoubt-from-scratch yes";
     let other = &*"e".repeat(40);

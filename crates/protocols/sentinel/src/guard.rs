@@ -25,7 +25,7 @@
 use crate::group::{Group, Reboot};
 use crate::instance::{Instance, InstanceId, Role};
 use crate::machine::Sentinel;
-use base::{Millis, Offset};
+use base::{HostPort, Millis, Offset};
 use lineage::Position;
 use lineage::promotion::{Dataset, Stage, replaces_primary};
 
@@ -38,8 +38,20 @@ pub const LOADING_WAIT_MAX_MS: u64 = 60_000;
 pub const UNREPLICATED_MAX_SECONDS: u64 = 60;
 /// The error in a comparison of two servers' durations, which are whole seconds and are polled up to 1 s apart.
 const DURATION_ERROR: Millis = Millis(2_000);
+/// The time without a valid reply to PING after which the guard cannot be relied on. PINGs are at most 1 s apart.
+const UNCHECKED_AFTER: Millis = Millis(3_000);
 
 impl Sentinel {
+    /// Returns whether the primary at `address` may still be replaced: it is marked as down, or cannot be checked, for example
+    /// because it rejects this sentinel's login. The embedding replica must not give up its data for it meanwhile.
+    pub fn suspects_primary(&self, now: Millis, address: &HostPort) -> bool {
+        self.groups.values().map(|group| self.at(group.primary)).any(|primary| {
+            let is_unchecked = now.since(primary.last_available) > UNCHECKED_AFTER;
+            (primary.down_since.is_some() || is_unchecked)
+                && self.is_same(address, &primary.address)
+        })
+    }
+
     /// Checks whether a restarted primary is behind its replicas.
     pub(crate) fn check_reboot(&mut self, name: &str, now: Millis) {
         let Some(group) = self.groups.get(name) else { return };

@@ -47,8 +47,12 @@ impl Sentinel {
         if report.group.is_some() {
             self.identify(id);
         }
+        let is_first = self.at(id).run_id.is_none();
         self.note_run_id(id, &report, now);
         self.note_listed_replicas(id, &report, now);
+        if is_first && self.at(id).is_primary() {
+            self.discover_after_reset(&group, now);
+        }
         if let Some(host) = &report.primary_host {
             self.learn_name(host);
         }

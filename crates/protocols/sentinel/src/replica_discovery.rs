@@ -7,7 +7,7 @@
 //! A sentinel that has lost its disk together with the primary knows only replicas that are empty too, because the others
 //! refuse to sync. Its restart guard would have nothing to compare, and the other sentinels may not reach the quorum alone.
 //!
-//! It asks only after a sentinel has seen the primary fail, and accepts only running replicas of that primary, so
+//! It asks only if the primary may have failed, and accepts only running replicas of that primary, so
 //! that the servers that `SENTINEL RESET` has removed stay removed.
 
 use crate::action::Reply;
@@ -42,6 +42,14 @@ impl Sentinel {
         };
         if self.groups.get(name).is_some_and(is_learning) {
             self.query_replicas(name);
+        }
+    }
+
+    /// Handles the first report of a primary. If that lists no replica although this sentinel's server has synced with it,
+    /// the primary may have restarted unnoticed, because `SENTINEL RESET` has removed its run ID.
+    pub(crate) fn discover_after_reset(&mut self, name: &str, now: Millis) {
+        if self.unlisted_own_address(name).is_some() {
+            self.discover_unlisted_replicas(name, now);
         }
     }
 

@@ -113,6 +113,41 @@ fn restart_group_with_empty_primary(access: &str) {
 }
 
 #[test]
+fn a_replica_refuses_an_empty_primary_while_that_rejects_its_sentinel() {
+    let [port, sentinel] = [(); 2].map(|()| ports::free(1).unwrap().to_string());
+    let start_primary = |password: &str| {
+        let directory = tempfile::tempdir().unwrap();
+        let text = format!(
+            "repl-diskless-sync-delay 0\nuser default off\nuser replica on >one ~* +@all\n\
+             user sentinel on >{password} ~* &* +@all\n"
+        );
+        std::fs::write(directory.path().join("primary.conf"), text).unwrap();
+        Server::start_in(directory, &["primary.conf", "--port", &port]).unwrap()
+    };
+    let primary = start_primary("two");
+    let directory = tempfile::tempdir().unwrap();
+    let text = format!(
+        "replicaof 127.0.0.1 {port}\nmasteruser replica\nmasterauth one\nsentinel-port {sentinel}\n\
+         user sentinel on >two ~* &* +@all\nsentinel monitor g 127.0.0.1 {port} 1\n\
+         sentinel auth-user g sentinel\nsentinel auth-pass g two\nsentinel down-after-milliseconds g 15000\n"
+    );
+    std::fs::write(directory.path().join("replica.conf"), text).unwrap();
+    let replica = Server::start_in(directory, &["replica.conf"]).unwrap();
+    let mut client = primary.connect();
+    assert_eq!(ask(&mut client, "auth replica one"), "OK");
+    assert_eq!(ask(&mut client, "set replicated 1"), "OK");
+    assert_eq!(client.call(&["wait", "1", "0"]), Value::Integer(1));
+    replica.wait_for_log("+slave ");
+    primary.kill();
+
+    // The failover takes longer than the 10 s for which a replica refuses the sync by itself.
+    let _empty = start_primary("typo");
+    replica.wait_for_log("+switch-master");
+    assert!(replica.log().contains("Refusing a full sync"), "{}", replica.log());
+    assert_eq!(ask(&mut replica.connect(), "get replicated"), "1");
+}
+
+#[test]
 fn a_restarted_replica_replaces_a_primary_that_has_lost_its_disk() {
     let old = Server::start(&["--repl-diskless-sync-delay", "0"]);
     let port = old.port.to_string();

@@ -278,6 +278,9 @@ impl Inbound<'_> {
     fn connect(&mut self, now: Millis, primary: HostPort) {
         self.disconnect();
         self.machine.set_checksums(checksums::of_all(self.node.role().log()));
+        if self.node.role().fence().is_primary_suspected() {
+            self.machine.prolong_refusal(now);
+        }
         match Connection::open(self.node, primary) {
             Ok(connection) => self.connection = Some(connection),
             Err(error) => self.machine.handle_closed(now, &reason(&error)),

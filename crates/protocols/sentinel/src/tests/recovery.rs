@@ -411,8 +411,11 @@ fn sentinel_that_lost_its_disk_with_the_primary_learns_the_running_replicas() {
 /// Returns a group with embedded sentinels, whose primary has listed none of its replicas. The last has the most data.
 fn with_unlisted_replicas(seed: u64) -> Net {
     let mut net = Net::new(seed, 3, 2, "sentinel down-after-milliseconds g 1000");
-    for (index, port) in [(1, 2), (2, 3)] {
+    for port in [2, 3] {
         net.servers.get_mut(&port).unwrap().refuses_sync = true;
+    }
+    net.run(CONVERGE_MS);
+    for (index, port) in [(1, 2), (2, 3)] {
         let primary = HostPort::new("127.0.0.1", 1);
         let own = OwnReplica { primary, announced_host: None, port };
         net.nodes[index].machine.set_own_replica(Some(own));
@@ -438,6 +441,12 @@ fn primary_that_fails_before_it_has_listed_a_replica_is_replaced_by_the_newest()
 fn primary_that_restarts_empty_before_it_has_listed_a_replica_is_replaced() {
     for seed in 0..100 {
         let mut net = with_unlisted_replicas(seed);
+        if seed % 2 == 1 {
+            // The sentinels forget the primary's run ID, so they do not notice the restart.
+            for index in 0..3 {
+                net.order(index, "SENTINEL RESET g");
+            }
+        }
         net.kill(1);
         net.restart(1);
         let replid = RunId::generate(&mut net.random);

@@ -12,7 +12,8 @@
 //! In both cases, `WAIT` counts no replica ([`Role::may_be_replaced`]).
 //!
 //! After a switchover, the old primary also reports its successor to the embedded sentinel through the fence. A
-//! lossless server reports the elected primary, and a replica the one that it has synced with.
+//! lossless server reports the elected primary, and a replica the one that it has synced with. The sentinel reports to a
+//! replica whether it suspects its primary.
 
 use crate::role::Role;
 use crate::role::pause::Extent;
@@ -56,6 +57,8 @@ pub struct Fence {
     election: Mutex<Option<Election>>,
     /// The last primary to which this server's link has been up.
     synced_with: Mutex<Option<HostPort>>,
+    /// The sentinel has marked this server's primary as down, or cannot check it.
+    is_primary_suspected: AtomicBool,
     /// The highest epoch that the sentinel has seen.
     sentinel_epoch: AtomicU64,
     waker: Waker,
@@ -74,6 +77,7 @@ impl Default for Fence {
             switchover: Mutex::new(Rank::Leaf, None),
             election: Mutex::new(Rank::Leaf, None),
             synced_with: Mutex::new(Rank::Leaf, None),
+            is_primary_suspected: AtomicBool::new(false),
             sentinel_epoch: AtomicU64::new(0),
             waker: Waker::default(),
             sentinel_waker: Waker::default(),
@@ -217,6 +221,16 @@ impl Fence {
     /// Returns whether the last sync of this server was with `primary`.
     pub fn has_synced_with(&self, primary: &HostPort) -> bool {
         self.synced_with.lock().as_ref() == Some(primary)
+    }
+
+    /// Records whether the embedded sentinel suspects the primary of this server.
+    pub fn set_primary_suspected(&self, is_suspected: bool) {
+        self.is_primary_suspected.store(is_suspected, Ordering::Relaxed);
+    }
+
+    /// Returns whether an embedded sentinel suspects the primary of this server.
+    pub fn is_primary_suspected(&self) -> bool {
+        self.is_primary_suspected.load(Ordering::Relaxed)
     }
 
     /// Passes the state of a lossless server to its embedded sentinel, if any; `None` in asynchronous mode.

@@ -246,6 +246,11 @@ impl Driver {
         }
         if let Some(fence) = &self.options.fence {
             fence.set_lease(now, self.machine.renew_lease(now));
+            let server = self.options.users.server.as_ref();
+            let primary = server.and_then(|server| server.settings.replicaof.get());
+            fence.set_primary_suspected(
+                primary.is_some_and(|primary| self.machine.suspects_primary(now, &primary)),
+            );
             if fence.take_recheck_request() {
                 self.machine.reconfirm_primaries(now);
             }
